@@ -35,7 +35,7 @@ status: ## show the cluster's processes
 # Without a virtual environment that works, any Python ends what runs.
 down: ## stop the cluster and keep its data
 	@if $(BIN)/balsa --version >/dev/null 2>&1; then $(BIN)/balsa down $(ARGS); \
-	else $(PYTHON) -m cluster.stop $(ARGS); fi
+	else PYTHONPATH=cluster:certs:component_base $(PYTHON) -P -m balsa_launcher.stop $(ARGS); fi
 
 test: .venv/.$(if $(CHOSEN),dev,test) ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
 	@$(BIN)/pytest $(PARALLEL) $(if $(CHOSEN),,--tier=quick --costly=without -p no:hypothesispytest) $(ARGS)
@@ -56,7 +56,7 @@ format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .
 	@$(BIN)/ruff check --fix .
 
-test-changed: .venv/.dev ## run the tests of the folders that differ from upstream (ARGS=node/dns, ARGS=--since=HEAD~3)
+test-changed: .venv/.dev ## run the tests of the folders that differ from upstream (ARGS=node/balsa_node/dns, ARGS=--since=HEAD~3)
 	@$(BIN)/python -m tests.gate changed $(ARGS)
 
 ##@ Longer tests
@@ -124,10 +124,10 @@ fuzz: .venv/.dev ## test the C extension under AddressSanitizer, then fuzz the p
 
 ##@ The quality of the tests
 
-coverage: .venv/.dev ## run the quick tests, and fail on code that they leave out (some files: ARGS=certs/ca.py)
+coverage: .venv/.dev ## run the quick tests, and fail on code that they leave out (some files: ARGS=certs/balsa_certs/ca.py)
 	@$(BIN)/python -m tests.reach $(if $(filter-out -%,$(ARGS)),,$(PARALLEL)) $(ARGS)
 
-guards: .venv/.dev ## fail if a mutant of a file that guards trust or data survives (some files: ARGS=store/raft)
+guards: .venv/.dev ## fail if a mutant of a file that guards trust or data survives (some files: ARGS=store/balsa_store/raft)
 	@$(BIN)/python -m tests.guards $(ARGS)
 
 mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARGS="--seed N --count 200 store")
@@ -143,7 +143,7 @@ docs: .venv/.docs ## build the manual as a site with search, in build/docs; a br
 	@echo "open build/docs/index.html"
 
 pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and pngquant
-	@$(BIN)/python -m tests.cluster.dashboard.pictures
+	@$(BIN)/python -m tests.tools.dashboard.pictures
 
 kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a later Kubernetes adds (ARGS=1.38.0)
 	@$(BIN)/python -m tests.kubernetes_api $(ARGS)
@@ -155,16 +155,16 @@ lock: ## write requirements.lock for every supported Python (with newer versions
 
 # Only the source is searched, without its hidden directories, because a cluster's volumes can contain Python code too.
 clean: down ## delete everything that was installed and built
-	rm -rf .venv build *.egg-info control_plane/api/_build control_plane/api/native/*.so
+	rm -rf .venv build *.egg-info control_plane/api/_build control_plane/balsa_control_plane/api/native/*.so
 	rm -rf __pycache__ .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
-	find scripts $(wildcard docs examples) $(dir $(wildcard */__init__.py)) \
+	find scripts $(wildcard docs examples) $(dir $(wildcard */__init__.py */balsa_*)) \
 		-name '.*' -prune -o -type d -name __pycache__ -prune -exec rm -rf {} +
 
 # The prerequisites of the targets above.
 
 .PHONY: again on-linux
 
-.venv/.run: pyproject.toml $(wildcard requirements.lock control_plane/api/native/*.[ch])
+.venv/.run: pyproject.toml $(wildcard requirements.lock control_plane/balsa_control_plane/api/native/*.[ch])
 .venv/.run: $(shell sh scripts/install.sh is-intact || echo again)
 	@$(INSTALL) run $(PYTHON)
 

@@ -1,5 +1,5 @@
-"""Compile the optional C extension (control_plane/api/native) for a wheel, or in place for a checkout; and note
-in a package which commit it was built from.
+"""Compile the optional C extension (control_plane/balsa_control_plane/api/native) for a wheel, or in place for a
+checkout; and note in a package which commit it was built from.
 
 Without a compiler or Python's headers, and on macOS, the package is built without it, and runs as pure Python.
 """
@@ -20,7 +20,8 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-FOLDER = Path("control_plane/api/native")
+FOLDER = Path("control_plane/balsa_control_plane/api/native")
+COMMIT = Path("tools/balsa_tools/COMMIT")
 BINARY = "_walk.abi3.so"
 FLAGS = (
     "-shared",
@@ -42,6 +43,8 @@ class NativeHook(BuildHookInterface):
             self._note_commit(build_data)
         if self.target_name != "wheel":
             return
+        if version != "editable":
+            build_data["force_include"][f"{self.root}/docs"] = "balsa_cluster/docs"
         binary = Path(self._scratch.name) / BINARY
         if why := compile_extension(sources, binary):
             self.app.display_warning(f"Balsa will run without its C extension: {why}")
@@ -51,14 +54,14 @@ class NativeHook(BuildHookInterface):
         else:
             platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
             build_data.update(pure_python=False, tag=f"cp311-abi3-{platform}")
-            build_data["force_include"][str(binary)] = f"balsa_cluster/_lib/{FOLDER}/{BINARY}"
+            build_data["force_include"][str(binary)] = str(Path(*FOLDER.parts[1:], BINARY))
 
     def _note_commit(self, build_data: dict[str, Any]) -> None:
-        find = runpy.run_path(f"{self.root}/cluster/commit.py")["find"]
-        (note := Path(self._scratch.name, "COMMIT")).write_text(find(Path(self.root)))
-        build_data["force_include"][str(note)] = (
-            "balsa_cluster/_lib/COMMIT" if self.target_name == "wheel" else "COMMIT"
-        )
+        if Path(self.root, COMMIT).exists():  # A source archive has its note already.
+            return
+        find = runpy.run_path(f"{self.root}/{COMMIT.with_name('commit.py')}")["find"]
+        (note := Path(self._scratch.name, COMMIT.name)).write_text(find())
+        build_data["force_include"][str(note)] = str(COMMIT)
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._scratch.cleanup()

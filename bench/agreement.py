@@ -28,20 +28,20 @@ from typing import Any
 import aiohttp
 import uvloop
 
+from balsa_launcher.state.ports import free_ports
+from balsa_tools.bench import etcd, key_space, loads, objects, targets
+from balsa_tools.bench.generator import Load, Pace, cancel
+from balsa_tools.bench.grpc import GrpcClient
+from balsa_tools.bench.http1 import JSON, HttpClient
+from balsa_tools.bench.key_space import KeySpace
+from balsa_tools.bench.namespace import ask
+from balsa_tools.bench.plan import Step
 from bench import sizes, turns, versions
 from bench.cluster import kubernetes, target
 from bench.cluster.target import API_ONLY, RUN, Target
 from bench.store.clusters import PROGRAMS, running
 from bench.turns import Figures
 from bench.versions import TODAY, Code
-from cluster.bench import etcd, key_space, loads, objects, targets
-from cluster.bench.generator import Load, Pace, cancel
-from cluster.bench.grpc import GrpcClient
-from cluster.bench.http1 import JSON, HttpClient
-from cluster.bench.key_space import KeySpace
-from cluster.bench.namespace import ask
-from cluster.bench.plan import Step
-from cluster.state.ports import free_ports
 from tests.peers import go_programs
 
 _SECONDS, _WARM_UP_S = 2, 0.2
@@ -109,7 +109,7 @@ def run_go_client() -> dict[str, Any]:
 
 
 def _command(urls: list[str], pki: Path, workload: str, clients: int) -> Figures:
-    words = [sys.executable, "-m", "cluster.cli", "bench", workload, f"--objects={_GO_WORK[workload][1]}"]
+    words = [sys.executable, "-m", "balsa_cluster", "bench", workload, f"--objects={_GO_WORK[workload][1]}"]
     words += [f"--clients={clients}", f"--connections={min(clients, len(urls))}"]
     words += [f"--seconds={_SECONDS}", "--warm-up=0", "--output=json", f"--endpoints={','.join(urls)}"]
     words += [f"--cacert={pki}/ca.crt", f"--cert={pki}/client.crt", f"--key={pki}/client.key"]

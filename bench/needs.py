@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 
-from node.network import fabric
+from balsa_node.network import fabric
 
 _KUBERNETES = "etcd kube-apiserver kube-controller-manager kube-scheduler"
 _LAN = "ip nft nsenter unshare kubectl"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from functools import cache
 
-from cluster.bench import etcd_cluster
+from balsa_tools.bench import etcd_cluster
 from tests.support.ports import free_port
 
 

@@ -10,9 +10,9 @@ import os
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from balsa_tools.bench.result import Result
 from bench import micro, sizes, versions
 from bench.cluster.target import Target, started
-from cluster.bench.result import Result
 
 _LOAD_MS, _LEAST_LOAD_MS = 5000, 200
 _FAILOVER_S, _LEAST_FAILOVER_S = 6, 2

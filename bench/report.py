@@ -15,7 +15,7 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import native
+from balsa_control_plane.api import native
 
 RESULTS = Path(__file__).parent / "results"
 

@@ -11,8 +11,9 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
-from control_plane.api import native
-from tests.support.versions import PACKAGES, ROOT, Code
+from balsa_control_plane.api import native
+from tests.support.layout import FOLDERS
+from tests.support.versions import ROOT, Code
 
 BASELINE_COMMIT = os.environ.get("BENCH_BASELINE") or "e36878b"  # the last release
 BASELINE, TODAY = "baseline", "today"
@@ -51,9 +52,9 @@ def _compile_extension(source: Path) -> None:
 
 def _compiled(source: Path) -> Code:
     """Compile beforehand, as an installer does."""
-    for package in PACKAGES:
+    for package in FOLDERS:
         if (source / package).exists():  # an earlier commit has fewer
             compileall.compile_dir(source / package, quiet=1)
     code = Code(source)
-    subprocess.run(code.program("control_plane.api.build"), check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(code.program("balsa_control_plane.api.build"), check=True, stdout=subprocess.DEVNULL)
     return code

@@ -42,7 +42,7 @@ main() {
 # The arguments are the command that starts Python.
 install_balsa() {
   [ $# -gt 0 ] || explain_missing_python
-  begin pyproject.toml requirements.lock control_plane/api/native/*.[ch]
+  begin pyproject.toml requirements.lock control_plane/balsa_control_plane/api/native/*.[ch]
   echo "installing into .venv: this takes about a minute"
   if ! is_intact || ! quietly $VENV_PYTHON -m pip --version; then
     for part in $PARTS; do rm -rf ".venv/$part"; done
@@ -201,7 +201,7 @@ explain_missing_venv() {
 } >&2
 
 note_missing_extension() {
-  if ! quietly ls control_plane/api/native/*.so; then
+  if ! quietly ls control_plane/balsa_control_plane/api/native/*.so; then
     echo "note: Balsa runs without its optional C extension; .venv/bin/balsa doctor says how to build it"
   fi
 }

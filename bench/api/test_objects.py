@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 import pytest
 
-from control_plane.api import (
+from balsa_control_plane.api import (
     body,
     decode,
     defaults,
@@ -24,7 +24,7 @@ from control_plane.api import (
     tables,
     validation,
 )
-from control_plane.api.registry import Registry
+from balsa_control_plane.api.registry import Registry
 from tests.control_plane.api import samples
 
 POD = samples.large_pod()

@@ -13,19 +13,20 @@ from typing import Any
 
 import uvloop
 
+from balsa_tools.bench.generator import Pace
+from balsa_tools.bench.plan import Step
 from bench import turns
 from bench.cluster import target
 from bench.cluster.target import API_ONLY, Target
 from bench.sizes import scaled
 from bench.turns import Figures
-from bench.versions import PACKAGES, Code
-from cluster.bench.generator import Pace
-from cluster.bench.plan import Step
+from bench.versions import Code
+from tests.support.layout import DIRECTORIES
 
 _SERVER = "apiserver-1"
 _FUNCTION = re.compile(r"^ *[\d/]+ +([\d.]+) +[\d.]+ +[\d.]+ +[\d.]+ (.+)$", re.MULTILINE)
 _TOTAL = re.compile(r"in ([\d.]+) seconds")
-_FOLDER = re.compile(rf".*/((?:{'|'.join(PACKAGES)})/(?:\w+/){{0,2}})")
+_FOLDER = re.compile(rf".*/((?:{'|'.join(DIRECTORIES)})/(?:\w+/){{0,2}})")
 
 
 def run() -> dict[str, Any]:

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.bootstrap import policy
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.rbac import GROUP, Policy, build_policy
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.bootstrap import policy
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.rbac import GROUP, Policy, build_policy
 
 AUTHENTICATED = ("system:authenticated",)
 

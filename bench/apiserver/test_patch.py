@@ -11,7 +11,7 @@ import orjson
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from control_plane.apiserver.patch import (
+from balsa_control_plane.apiserver.patch import (
     JSON_PATCH,
     MERGE_PATCH,
     STRATEGIC_MERGE_PATCH,

@@ -13,19 +13,19 @@ from typing import Any
 import orjson
 import pytest
 
-from control_plane.api import flowcontrol
-from control_plane.apiserver import metrics
-from control_plane.apiserver.audit.auditor import Auditor, Output
-from control_plane.apiserver.audit.policy import parse
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes
-from control_plane.apiserver.flowcontrol.fairness import Fairness
-from control_plane.apiserver.limits import InFlight
-from control_plane.apiserver.messages import Connection, Request, Response
-from control_plane.apiserver.routes import request_info
-from control_plane.apiserver.storage import codec
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.api import flowcontrol
+from balsa_control_plane.apiserver import metrics
+from balsa_control_plane.apiserver.audit.auditor import Auditor, Output
+from balsa_control_plane.apiserver.audit.policy import parse
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes
+from balsa_control_plane.apiserver.flowcontrol.fairness import Fairness
+from balsa_control_plane.apiserver.limits import InFlight
+from balsa_control_plane.apiserver.messages import Connection, Request, Response
+from balsa_control_plane.apiserver.routes import request_info
+from balsa_control_plane.apiserver.storage import codec
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
 
 ROUNDS = 1000
 USERS = {

@@ -13,10 +13,10 @@ import orjson
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from control_plane.api import defaults
-from control_plane.api.meta import Object
-from control_plane.api.schema import lookup
-from control_plane.apiserver.patch.apply import track, track_create
+from balsa_control_plane.api import defaults
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.schema import lookup
+from balsa_control_plane.apiserver.patch.apply import track, track_create
 
 NOW = "2024-01-01T00:00:00Z"
 

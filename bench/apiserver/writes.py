@@ -16,16 +16,16 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from balsa_control_plane.apiserver import main
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.core import Context, Core
+from balsa_control_plane.apiserver.handlers import create, patch, update
+from balsa_control_plane.apiserver.handlers.list import list_
+from balsa_control_plane.apiserver.messages import Connection, Request, Response, parse_query
+from balsa_control_plane.apiserver.routes import request_info
+from balsa_control_plane.apiserver.storage import codec
+from balsa_control_plane.apiserver.subresources import binding
 from bench.apiserver.written import Case, cases
-from control_plane.apiserver import main
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.core import Context, Core
-from control_plane.apiserver.handlers import create, patch, update
-from control_plane.apiserver.handlers.list import list_
-from control_plane.apiserver.messages import Connection, Request, Response, parse_query
-from control_plane.apiserver.routes import request_info
-from control_plane.apiserver.storage import codec
-from control_plane.apiserver.subresources import binding
 from tests.control_plane.apiserver.local import Local
 
 ROUNDS, ROUND_S = 8, 0.012

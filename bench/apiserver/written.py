@@ -10,10 +10,10 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import meta
-from control_plane.api.copying import copied
-from control_plane.api.meta import Object
-from control_plane.apiserver.patch.dispatch import APPLY_YAML, STRATEGIC_MERGE_PATCH
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.copying import copied
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.patch.dispatch import APPLY_YAML, STRATEGIC_MERGE_PATCH
 from tests.control_plane.api import samples
 from tests.control_plane.apiserver.local import Local
 

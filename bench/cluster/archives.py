@@ -15,18 +15,18 @@ from unittest.mock import patch
 import orjson
 import uvloop
 
+from balsa_launcher.state import spec_file
+from balsa_tools.bench import objects, plan
+from balsa_tools.bench.generator import Pace
+from balsa_tools.bench.http1 import HttpClient
+from balsa_tools.bench.namespace import ask
+from balsa_tools.past import server
 from bench import turns
 from bench.cluster import shell_image, target
 from bench.cluster.target import API_ONLY, Target, timed_s
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.bench import objects, plan
-from cluster.bench.generator import Pace
-from cluster.bench.http1 import HttpClient
-from cluster.bench.namespace import ask
-from cluster.past import server
-from cluster.state import spec_file
 
 _IMAGE = "bench/data:1"
 _LARGE_STORE = f"--flag=store=--quota-backend-bytes={8 * 2**30}"

@@ -15,23 +15,23 @@ from typing import Any
 
 import uvloop
 
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_tools.bench import chores
+from balsa_tools.bench.cluster_load import shape
+from balsa_tools.bench.connection import Server
+from balsa_tools.bench.generator import Generator, Load, Pace, cancel
+from balsa_tools.bench.http1 import HttpClient
 from bench import turns
 from bench.cluster import target
 from bench.report import spread
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from certs.kubeconfig import KubeConfig
-from cluster.bench import chores
-from cluster.bench.cluster_load import shape
-from cluster.bench.connection import Server
-from cluster.bench.generator import Generator, Load, Pace, cancel
-from cluster.bench.http1 import HttpClient
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.client import Client
-from control_plane.client.informer import InformerFactory
 
 _PODS, _PODS_PER_NODE = 3000, 30
 _ROLLOUTS, _REPLICAS, _PRE_STOP_S = 3, 2, 3

@@ -14,15 +14,15 @@ from typing import Any
 
 import uvloop
 
+from balsa_launcher.home import Home
+from balsa_tools.bench import plan, targets
+from balsa_tools.bench.cluster_load.phases import ClusterLoad
+from balsa_tools.bench.connection import Server
+from balsa_tools.bench.namespace import Namespace, pages
+from balsa_tools.chaos import owner
 from bench.cluster import sides
 from bench.cluster.sides import Cluster
 from bench.versions import alone
-from cluster.bench import plan, targets
-from cluster.bench.cluster_load.phases import ClusterLoad
-from cluster.bench.connection import Server
-from cluster.bench.namespace import Namespace, pages
-from cluster.chaos import owner
-from cluster.home import Home
 from tests.support.failover import trials
 from tests.support.failover.balsa import Balsa
 

@@ -18,6 +18,8 @@ from typing import Any
 import aiohttp
 import uvloop
 
+from balsa_tools.bench import objects, plan
+from balsa_tools.bench.generator import Pace
 from bench import turns
 from bench.cluster import target
 from bench.cluster.target import ONE_OF_EACH, RUN, Target
@@ -25,8 +27,6 @@ from bench.report import spread
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.bench import objects, plan
-from cluster.bench.generator import Pace
 
 _VIEWS, _TIMEOUT_S = 5, 120.0
 _FLAGS = (
@@ -72,7 +72,7 @@ def _of_version(code: Code) -> Figures:
     ):
         pod = objects.Template(objects.pod_to_start(RUN, objects.PAUSE_IMAGE))
         uvloop.run(cluster.namespace.fill(plan.POD, pod, range(pods)))
-        dashboard = [*code.program("cluster.cli"), "dashboard", "--no-open", "--http"]
+        dashboard = [*code.program("balsa_cluster"), "dashboard", "--no-open", "--http"]
         browser = [_chromium(), *_FLAGS, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
         with (
             _announced(dashboard, r"http://\S+#login=\S+", BALSA_HOME=str(cluster.home.root)) as link,

@@ -14,13 +14,13 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
+from balsa_certs import serviceaccount
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher import client
+from balsa_tools.envtest import assets
+from balsa_tools.envtest.programs import Extras
 from bench.turns import Figures, compare
-from certs import serviceaccount
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from cluster import client
-from cluster.envtest import assets
-from cluster.envtest.programs import Extras
 from tests.support.ports import free_port
 from tests.support.waiting import until
 

@@ -13,18 +13,18 @@ from typing import Any
 
 import uvloop
 
+from balsa_control_plane.api.meta import Object
+from balsa_tools.bench import plan
+from balsa_tools.bench.generator import Pace
+from balsa_tools.bench.http1 import HttpClient
+from balsa_tools.bench.loads import api
+from balsa_tools.bench.namespace import NOT_FOUND, ask
 from bench import turns
 from bench.cluster import target
 from bench.cluster.target import API_ONLY, ONE_OF_EACH, Target
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.bench import plan
-from cluster.bench.generator import Pace
-from cluster.bench.http1 import HttpClient
-from cluster.bench.loads import api
-from cluster.bench.namespace import NOT_FOUND, ask
-from control_plane.api.meta import Object
 
 _OBJECTS, _DEFINITIONS = (1000, 10_000, 100_000), (3, 50, 500)
 _WATCHERS, _NODES = (1, 10, 100, 1000, 5000), (10, 100, 1000, 5000)

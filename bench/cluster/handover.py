@@ -19,20 +19,20 @@ from contextlib import AbstractContextManager, ExitStack, aclosing, contextmanag
 from functools import partial
 from typing import Any
 
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import PODS, REPLICA_SETS
+from balsa_launcher import control
+from balsa_launcher.client import ApiClient, ClusterClient
+from balsa_launcher.components import leased
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from bench import report, versions
 from bench.cluster import kubernetes as servers
 from bench.cluster import sides
 from bench.sizes import rounds, scaled
 from bench.versions import TODAY, Code
-from certs.kubeconfig import KubeConfig
-from cluster import control
-from cluster.client import ApiClient, ClusterClient
-from cluster.components import leased
-from cluster.home import Home
-from cluster.state import spec_file
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.gvr import PODS, REPLICA_SETS
 
 _COMPONENTS = ("scheduler", "controller-manager")
 _PODS_OF_A_NODE = 30

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from cluster import stop
-from cluster.home import Home
-from cluster.supervisor import network
+from balsa_launcher import stop
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor import network
 
 ONE_OF_EACH = {"stores": 1, "apiservers": 1, "schedulers": 1, "controller_managers": 1}
 """What the peer was measured with: its figures are of one etcd and one process of every other kind."""
@@ -43,4 +43,6 @@ def start(home: Home, **chosen: int | str) -> None:
     """As a user does, in a process of its own: this one has had an event loop, and may not fork a supervisor."""
     os.environ["BALSA_HOME"] = str(home.root)
     flags = [f"--{name.replace('_', '-')}={count}" for name, count in chosen.items()]
-    subprocess.run([sys.executable, "-m", "cluster.cli", "up", *flags], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [sys.executable, "-m", "balsa_cluster", "up", *flags], check=True, stdout=subprocess.DEVNULL
+    )

@@ -8,12 +8,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from bench import peer_etcd
 from bench.versions import Code
-from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec
-from cluster.home import Home
-from cluster.state import spec_file
 
 START_TIMEOUT_S = 60.0
 

@@ -20,10 +20,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from balsa_launcher import outages
+from balsa_launcher.home import Home
 from bench import peer_etcd
 from bench.cluster.kubernetes import apiserver_command
-from cluster import outages
-from cluster.home import Home
 from tests.support import writers
 from tests.support.lan import Host, Lan
 from tests.support.waiting import until

@@ -15,8 +15,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from balsa_launcher.supervisor import process_table
 from bench.turns import Figures, compare
-from cluster.supervisor import process_table
 from tests.support import leftovers
 from tests.support.lan import Host, Lan
 from tests.support.waiting import until

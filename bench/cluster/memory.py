@@ -12,6 +12,9 @@ from typing import Any
 
 import uvloop
 
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import PODS
+from balsa_tools.bench.generator import Pace, cancel
 from bench import turns
 from bench.cluster import pods, target
 from bench.cluster.start import SETTLE_S, pss_mib
@@ -19,9 +22,6 @@ from bench.cluster.target import Target
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.bench.generator import Pace, cancel
-from control_plane.client.client import Client
-from control_plane.client.gvr import PODS
 
 _COMPACTION = "--flag=apiserver=--etcd-compaction-interval={}s"
 _WRITERS, _SAMPLE_INTERVAL_S = 64, 2.0

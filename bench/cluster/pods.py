@@ -9,14 +9,14 @@ import time
 from contextlib import aclosing
 from typing import Any
 
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import PODS
 from bench import turns
 from bench.cluster import shell_image
 from bench.cluster.home import running
 from bench.report import spread
 from bench.versions import Code
-from certs.kubeconfig import KubeConfig
-from control_plane.client.client import Client
-from control_plane.client.gvr import PODS
 
 ONE_BY_ONE = 30
 AT_ONCE = 50

@@ -12,8 +12,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from node.images import archive, store
-from node.images.manifest import architecture
+from balsa_node.images import archive, store
+from balsa_node.images.manifest import architecture
 
 NAME = "bench/shell:1"
 PROGRAMS = ("/bin/sh", "/bin/sleep")

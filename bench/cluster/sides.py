@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
+from balsa_launcher.components import hollow_node
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from bench.cluster import kubernetes as servers
 from bench.versions import Code
-from cluster.components import hollow_node
-from cluster.home import Home
-from cluster.state import spec_file
 
 KUBERNETES_PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 _UNLIMITED = ("--kube-api-qps=5000", "--kube-api-burst=5000")
@@ -81,6 +81,6 @@ def controllers(home: Home, elects: bool) -> Iterator[list[str]]:
 def _hollow_nodes(code: Code, home: Home, count: int, port: int) -> list[str]:
     files = home.pki / hollow_node.PROCESS
     return [
-        *(*code.program("cluster.cli"), "hollow-node", f"--kubeconfig={home.admin}", f"--count={count}"),
+        *(*code.program("balsa_cluster"), "hollow-node", f"--kubeconfig={home.admin}", f"--count={count}"),
         *(f"--secure-port={port}", f"--tls-cert-file={files}.crt", f"--tls-private-key-file={files}.key"),
     ]

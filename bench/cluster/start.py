@@ -11,11 +11,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor import process_table
 from bench import versions
 from bench.turns import Figures, compare
 from bench.versions import TODAY, Code
-from cluster.home import Home
-from cluster.supervisor import process_table
 
 ROUNDS = 5
 IDLE_S = float(os.environ.get("BENCH_IDLE_S", 300))

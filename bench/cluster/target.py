@@ -15,20 +15,20 @@ from typing import Any
 
 import uvloop
 
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor import process_table
+from balsa_tools.bench import loads, objects, plan, result, targets
+from balsa_tools.bench.connection import LOST, Failed
+from balsa_tools.bench.generator import Generator, Load, Pace
+from balsa_tools.bench.http1 import HttpClient
+from balsa_tools.bench.loads import api_stream
+from balsa_tools.bench.loads.watching import Watcher, Watchers
+from balsa_tools.bench.namespace import Namespace
+from balsa_tools.bench.plan import Step
+from balsa_tools.bench.result import Result
 from bench.turns import Figures
 from bench.versions import ROOT, Code
-from certs.kubeconfig import KubeConfig
-from cluster.bench import loads, objects, plan, result, targets
-from cluster.bench.connection import LOST, Failed
-from cluster.bench.generator import Generator, Load, Pace
-from cluster.bench.http1 import HttpClient
-from cluster.bench.loads import api_stream
-from cluster.bench.loads.watching import Watcher, Watchers
-from cluster.bench.namespace import Namespace
-from cluster.bench.plan import Step
-from cluster.bench.result import Result
-from cluster.home import Home
-from cluster.supervisor import process_table
 
 RUN = "driver"  # in place of a run's ID: a driver's cluster is deleted with all that is in it
 ONE_OF_EACH = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
@@ -90,7 +90,7 @@ class Target:
     def bench(self, *words: str, quiet: bool = False) -> list[Result]:
         """Run today's `balsa bench`. Requests that fail and objectives that are missed are results too.
         With `quiet`, what it prints is shown only if it does not succeed."""
-        command = [*Code(ROOT).program("cluster.cli"), "bench", "--output=json", *words]
+        command = [*Code(ROOT).program("balsa_cluster"), "bench", "--output=json", *words]
         environment = {**os.environ, "BALSA_HOME": str(self.home.root)}
         stderr = subprocess.PIPE if quiet else None
         done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=stderr, check=False)

@@ -55,7 +55,7 @@ def _write(cluster: Cluster, objects: int, value: str) -> None:
 
 def _sweep(code: Code) -> Figures:
     """Sweep a correct operator through the creation, growth and deletion of an application."""
-    command = [sys.executable, str(code.source / "balsa_cluster/command.py"), "test-operator"]
+    command = [*code.program("balsa_cluster"), "test-operator"]
     if "--jobs" in subprocess.check_output([*command, "--help"], text=True):  # the first releases lack it
         command.append(f"--jobs={2 * len(os.sched_getaffinity(0))}")
     command += ["--operator=python whole_application.py", *_SCENARIO.split()]

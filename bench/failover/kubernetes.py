@@ -13,14 +13,14 @@ from functools import partial
 
 import orjson
 
+from balsa_launcher import client as http
+from balsa_launcher import stop
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from bench import peer_etcd
 from bench.cluster.home import fresh_home, start
 from bench.cluster.kubernetes import apiserver_command, member_command, member_url
-from cluster import client as http
-from cluster import stop
-from cluster.client import ClusterClient
-from cluster.home import Home
-from cluster.state import spec_file
 from tests.support.failover.balsa import KILLED_S, PAUSED_S, Begins, Fault, until
 from tests.support.failover.clients import Server
 

@@ -12,11 +12,11 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from typing import Any
 
+from balsa_control_plane.api import native
 from bench import report, turns, versions
 from bench.cluster import sides
 from bench.loads import medians, program
 from bench.loads.medians import OURS, Round, Rows
-from control_plane.api import native
 
 KUBERNETES, BASELINE = "kubernetes", "baseline"
 REPLICATED = "kubernetes-3"  # on three members of etcd

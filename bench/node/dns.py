@@ -10,12 +10,12 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import SERVICES as KIND
+from balsa_launcher import control
+from balsa_launcher.supervisor import process_table
 from bench.cluster.home import ONE_OF_EACH, fresh_home, start
-from certs.kubeconfig import KubeConfig
-from cluster import control
-from cluster.supervisor import process_table
-from control_plane.client.client import Client
-from control_plane.client.gvr import SERVICES as KIND
 
 ADDRESS = "10.96.0.10"
 SERVICES = 500
@@ -52,7 +52,7 @@ def _service(number: int) -> dict[str, Any]:
 
 
 def _ask() -> dict[str, Any]:
-    inside = [sys.executable, "-m", "cluster.cli", "net"]
+    inside = [sys.executable, "-m", "balsa_cluster", "net"]
     command = [*inside, sys.executable, str(Path(__file__).with_name("dns_load.py")), ADDRESS, str(SERVICES)]
     done = subprocess.run(command, check=True, capture_output=True, text=True, env=dict(os.environ))
     found: dict[str, Any] = json.loads(done.stdout)

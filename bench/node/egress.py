@@ -16,14 +16,14 @@ from typing import Any
 
 import uvloop
 
+from balsa_node.network import fabric
+from balsa_node.network.addresses import HOST_ADDRESS
+from balsa_node.network.egress.outside import Outside
+from balsa_node.network.egress.policy import Egress, Policy
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in
+from balsa_node.network.netns import NetnsNetwork
 from bench.node import traffic
-from node.network import fabric
-from node.network.addresses import HOST_ADDRESS
-from node.network.egress.outside import Outside
-from node.network.egress.policy import Egress, Policy
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in
-from node.network.netns import NetnsNetwork
 
 LOOPBACK = "127.0.0.1"
 POD_CIDR = "10.244.1.0/24"

@@ -19,6 +19,10 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import PODS
+from balsa_launcher.supervisor import process_table
+from balsa_node.images import store
 from bench import sizes, turns, versions
 from bench.cluster import kubernetes, pods, shell_image, target
 from bench.cluster.target import Target
@@ -26,10 +30,6 @@ from bench.node import registry
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.supervisor import process_table
-from control_plane.client.client import Client
-from control_plane.client.gvr import PODS
-from node.images import store
 
 _LAYERS, _LAYER_BYTES = 6, 50 << 20
 _SOURCES = ("/usr/lib", "/usr/share", "/usr/bin", "/usr/include")

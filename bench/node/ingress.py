@@ -22,15 +22,15 @@ from pathlib import Path
 
 import uvloop
 
-from cluster.state.ports import free_ports
-from node.ingress.inside import Inside
-from node.ingress.proxy.client_side import Proxy
-from node.ingress.proxy.interface import Entrance
-from node.ingress.proxy.server_side import Pool
-from node.ingress.router import Router
-from node.ingress.routes import Destination, Route, Table
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend, Rule
+from balsa_launcher.state.ports import free_ports
+from balsa_node.ingress.inside import Inside
+from balsa_node.ingress.proxy.client_side import Proxy
+from balsa_node.ingress.proxy.interface import Entrance
+from balsa_node.ingress.proxy.server_side import Pool
+from balsa_node.ingress.router import Router
+from balsa_node.ingress.routes import Destination, Route, Table
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Backend, Rule
 
 SECONDS, CLIENTS, ROUNDS = 2, 32, 3
 BAR = 0.5

@@ -16,6 +16,11 @@ from typing import Any
 
 import uvloop
 
+from balsa_control_plane.api.meta import Object
+from balsa_launcher.supervisor.process_table import pss_bytes
+from balsa_tools.bench import chores
+from balsa_tools.bench.http1 import HttpClient
+from balsa_tools.bench.namespace import ask
 from bench import turns
 from bench.cluster import target
 from bench.cluster.target import ONE_OF_EACH, Target
@@ -24,11 +29,6 @@ from bench.report import spread
 from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.bench import chores
-from cluster.bench.http1 import HttpClient
-from cluster.bench.namespace import ask
-from cluster.supervisor.process_table import pss_bytes
-from control_plane.api.meta import Object
 
 _SERVICES, _ENDPOINTS, _CHANGES = 5000, 4, 100
 _PAUSE_S, _SETTLE_S, _TIMEOUT_S = 0.02, 5.0, 120.0
@@ -52,7 +52,7 @@ def _of_mode(mode: str, code: Code) -> Figures:
 
 async def _with_probe(cluster: Target) -> Figures:
     probe = await asyncio.create_subprocess_exec(
-        *(*cluster.code.program("cluster.cli"), "net", sys.executable, "-P", service_probe.__file__),
+        *(*cluster.code.program("balsa_cluster"), "net", sys.executable, "-P", service_probe.__file__),
         *(_NODE_IP, _ADDRESS),
         env={**os.environ, "BALSA_HOME": str(cluster.home.root)},
         stdout=asyncio.subprocess.PIPE,

@@ -17,15 +17,15 @@ from typing import Any
 
 import uvloop
 
+from balsa_node.network import fabric
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy.local_addresses import LocalAddresses
+from balsa_node.proxy.nftables import Nftables
+from balsa_node.proxy.rules import Backend, Listener, Rule
+from balsa_node.proxy.userspace import Userspace
 from bench.node import traffic
-from node.network import fabric
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in, socket_in
-from node.network.netns import NetnsNetwork
-from node.proxy.local_addresses import LocalAddresses
-from node.proxy.nftables import Nftables
-from node.proxy.rules import Backend, Listener, Rule
-from node.proxy.userspace import Userspace
 
 MODES = ("nftables", "userspace")
 SERVICE, PORT = "10.96.0.5", 8080

@@ -17,9 +17,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.selectors import from_set
-from control_plane.scheduler.framework.fit_error import FitError
-from control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.api.selectors import from_set
+from balsa_control_plane.scheduler.framework.fit_error import FitError
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
 from tests.control_plane.scheduler.build import HOST, ZONE, World, near, node, pod, spread
 
 SIZES = [100, 1000, 5000]

@@ -14,18 +14,18 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from balsa_certs.tls import client_context
+from balsa_launcher.state.ports import free_ports
+from balsa_launcher.supervisor import process_table
+from balsa_store.client import StoreClient, StoreError
+from balsa_tools.bench import chores, etcd, etcd_cluster, key_space
+from balsa_tools.bench.connection import Server
+from balsa_tools.bench.grpc import GrpcClient
 from bench import peer_etcd
 from bench.versions import ROOT
-from certs.tls import client_context
-from cluster.bench import chores, etcd, etcd_cluster, key_space
-from cluster.bench.connection import Server
-from cluster.bench.grpc import GrpcClient
-from cluster.state.ports import free_ports
-from cluster.supervisor import process_table
-from store.client import StoreClient, StoreError
 
 NAMES = ("m1", "m2", "m3")
-PROGRAMS = {"etcd": ["etcd", "--log-level=error"], "balsa": [sys.executable, "-m", "store.api"]}
+PROGRAMS = {"etcd": ["etcd", "--log-level=error"], "balsa": [sys.executable, "-m", "balsa_store.member"]}
 START_TIMEOUT_S = 60.0
 PER_TRANSACTION = 100
 

@@ -20,10 +20,10 @@ from typing import Any
 
 import uvloop
 
+from balsa_launcher.home import HOME_VARIABLE
 from bench import versions
 from bench.store.clusters import NAMES, PROGRAMS, Cluster, running
 from bench.versions import BASELINE, ROOT
-from cluster.home import HOME_VARIABLE
 from tests.peers import go_programs
 
 _ROUNDS = len(NAMES)  # so a single client is at the leader in the first, and at each follower once
@@ -148,7 +148,7 @@ def _run(groups: Sequence[_Group], common: str, rest_s: float) -> dict[str, Any]
         raise SystemExit(f"BENCH_ROWS matches none of these: {'; '.join(names)}")
     figures: dict[str, Any] = {}
     with versions.chosen() as codes:
-        baseline = {BASELINE: codes[BASELINE].program("store.api")} if BASELINE in codes else {}
+        baseline = {BASELINE: codes[BASELINE].program("balsa_store.member")} if BASELINE in codes else {}
         for group in groups:
             if rows := [row for row in group.rows if row in chosen]:
                 figures |= uvloop.run(_requests(_programs() | baseline, group, rows, common, rest_s))

@@ -22,11 +22,11 @@ from typing import Any
 
 import uvloop
 
+from balsa_tools.bench import etcd
+from balsa_tools.bench.grpc import GrpcClient
 from bench.report import spread
 from bench.sizes import scaled
 from bench.store.clusters import NAMES, Cluster, running
-from cluster.bench import etcd
-from cluster.bench.grpc import GrpcClient
 
 KEYS = 1_000_000
 VALUE_BYTES = 1024

@@ -8,16 +8,16 @@ from typing import Any
 
 import uvloop
 
+from balsa_store.client import StoreClient
+from balsa_tools.bench import loads
+from balsa_tools.bench.generator import Pace
+from balsa_tools.bench.key_space import KeySpace
 from bench import turns
 from bench.cluster import target
 from bench.sizes import scaled
 from bench.store.clusters import NAMES, Cluster, running
 from bench.turns import Figures
 from bench.versions import Code
-from cluster.bench import loads
-from cluster.bench.generator import Pace
-from cluster.bench.key_space import KeySpace
-from store.client import StoreClient
 
 _PARTS, _PART_S = 20, 30
 _STEP = target.step("store-put", clients=64)
@@ -28,7 +28,7 @@ def run() -> dict[str, Any]:
 
 
 async def _measure(code: Code) -> Figures:
-    async with running(["balsa"], {"balsa": code.program("store.api")}) as clusters:
+    async with running(["balsa"], {"balsa": code.program("balsa_store.member")}) as clusters:
         cluster = clusters["balsa"]
         term = await cluster.leader_term()
         found = await _puts(cluster)

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from store.api import commands as c
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.mvcc.messages import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
+from balsa_store.mvcc.messages import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 
 BATCH = 100
 VALUE = b"v" * 256

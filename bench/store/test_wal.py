@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from store.raft.disk import OsDisk
-from store.raft.log import FIRST
-from store.raft.wal import Wal
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.log import FIRST
+from balsa_store.raft.storage.wal import Wal
 
 SEGMENT_BYTES = 64 * 1024 * 1024
 BATCH = 64

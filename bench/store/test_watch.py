@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from store.api import commands as c
-from store.api.json_encode import encode_header, encode_watch
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.messages import Header
-from store.mvcc.messages import PutRequest
-from store.watch.stream import Spec
+from balsa_store.api.gateway.json_encode import encode_header, encode_watch
+from balsa_store.mvcc.messages import PutRequest
+from balsa_store.service.messages import Header
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
+from balsa_store.watch.stream import Spec
 
 VALUE = b"v" * 256
 BATCH = 10

@@ -18,9 +18,9 @@ PROFILE = """\
          9 function calls in 0.800 seconds
 
    ncalls  tottime  percall  cumtime  percall filename:lineno(function)
-        2    0.300    0.150    0.600    0.300 /store/balsa/control_plane/apiserver/http1/wire.py:7(write)
-      4/1    0.100    0.025    0.100    0.100 /store/balsa/control_plane/apiserver/http1/connection.py:9(serve)
-        1    0.100    0.100    0.100    0.100 /store/balsa/store/client/channel.py:3(send)
+2    0.300    0.150    0.600    0.300 /store/control_plane/balsa_control_plane/apiserver/http1/wire.py:7(write)
+4/1 0.100 0.025 0.100 0.100 /store/control_plane/balsa_control_plane/apiserver/http1/connection.py:9(serve)
+        1    0.100    0.100    0.100    0.100 /store/store/balsa_store/client/channel.py:3(send)
         1    0.200    0.200    0.200    0.200 {built-in method orjson.dumps}
 """
 
@@ -39,8 +39,8 @@ def test_a_trial_shrinks_sizes_but_not_to_nothing(monkeypatch: pytest.MonkeyPatc
 def test_a_profile_divides_all_cpu_time_among_folders() -> None:
     assert layers.shares(PROFILE, cpu_s=1.0) == pytest.approx(
         {
-            "control_plane/apiserver/http1/": 0.4,
-            "store/client/": 0.1,
+            "control_plane/balsa_control_plane/apiserver/http1/": 0.4,
+            "store/balsa_store/client/": 0.1,
             "libraries and C functions": 0.2,
             "functions too small to be listed": 0.1,
             "event loop and sockets": 0.2,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.errors import Unreadable
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.errors import Unreadable
 
 
 def test_a_ca_with_the_key_of_another_is_refused(tmp_path):

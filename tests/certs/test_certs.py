@@ -12,8 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from certs import serviceaccount
-from certs.ca import (
+from balsa_certs import serviceaccount
+from balsa_certs.ca import (
     CLIENT,
     CertificateAuthority,
     KeyPair,
@@ -23,9 +23,9 @@ from certs.ca import (
     private_pem,
     public_pem,
 )
-from certs.errors import BadRequest, Unreadable
-from certs.kubeconfig import KubeConfig
-from certs.tls import Reloader, client_context, server_context
+from balsa_certs.errors import BadRequest, Unreadable
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_certs.tls import Reloader, client_context, server_context
 
 CURVES = {"p256": ec.SECP256R1(), "p384": ec.SECP384R1(), "p521": ec.SECP521R1(), "k1": ec.SECP256K1()}
 PARAMETERS = b"-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"

@@ -6,10 +6,10 @@ import ssl
 import pytest
 from cryptography import x509
 
-from certs import client_ca
-from certs.ca import CertificateAuthority
-from certs.client_ca import ClientCaFile
-from certs.errors import Unreadable
+from balsa_certs import client_ca
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.client_ca import ClientCaFile
+from balsa_certs.errors import Unreadable
 
 
 def test_only_a_usable_file_replaces_the_authorities(tmp_path):

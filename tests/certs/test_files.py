@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from certs.files import PUBLIC_MODE, remove_abandoned, stop_inheritance, write_atomic
-from node import linux
+from balsa_certs.files import PUBLIC_MODE, remove_abandoned, stop_inheritance, write_atomic
+from balsa_node import linux
 
 
 @pytest.fixture

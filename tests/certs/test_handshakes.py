@@ -15,12 +15,12 @@ from unittest.mock import Mock
 import pytest
 from cryptography import x509
 
-from certs import openssl
-from certs.client_certificates import shown_by_client, trust_anchor
-from certs.errors import Unreadable
-from certs.key_exchange import choose_curves
-from certs.kubeconfig import KubeConfig
-from certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
+from balsa_certs import openssl
+from balsa_certs.client_certificates import shown_by_client, trust_anchor
+from balsa_certs.errors import Unreadable
+from balsa_certs.key_exchange import choose_curves
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
 from tests.certs.hierarchy import Issued, issue, needs_openssl
 from tests.support.tables import awaited
 
@@ -163,7 +163,7 @@ def test_a_bundle_without_certificates(text: str) -> None:
 
 async def test_a_python_that_hides_its_openssl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The handshake verifies as it did: nobody gets in who would not otherwise."""
-    monkeypatch.setattr("certs.openssl._library", lambda: None)
+    monkeypatch.setattr("balsa_certs.openssl._library", lambda: None)
     (tmp_path / "ca.crt").write_bytes(ROOT.pem)
     SERVER.write(tmp_path / "server.pem", MIDDLE)
     context = server_context(tmp_path / "server.pem", tmp_path / "server.pem")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from certs.kubeconfig import KubeConfig
+from balsa_certs.kubeconfig import KubeConfig
 
 SERVER = "https://127.0.0.1:2"
 FOR_PLUGINS = {"name": "client.authentication.k8s.io/exec", "extension": "ours"}

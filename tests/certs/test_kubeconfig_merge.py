@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from certs import kubeconfig_merge
-from certs.errors import Unreadable
-from certs.kubeconfig import KubeConfig
-from certs.kubeconfig_merge import FormerNames, current_context, has_comments, merge, remove
+from balsa_certs import kubeconfig_merge
+from balsa_certs.errors import Unreadable
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_certs.kubeconfig_merge import FormerNames, current_context, has_comments, merge, remove
 
 CONFIG = KubeConfig("https://127.0.0.1:1", b"ca", b"certificate", b"key")
 FORMER = FormerNames("balsa", "admin", "balsa")

@@ -12,8 +12,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from certs import server_certificates
-from certs.server_certificates import context_for
+from balsa_certs import server_certificates
+from balsa_certs.server_certificates import context_for
 from tests.certs.hierarchy import CLIENT, SERVER, issue
 
 HOST = "hook.default.svc"

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from certs.token_keys import pyjwt_key
+from balsa_certs.token_keys import pyjwt_key
 
 KEY = ec.derive_private_key(1234, ec.SECP256R1())
 

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.x509.oid import NameOID
 
-from certs.errors import Untrusted
-from certs.name_constraints import permits
-from certs.verification import MAX_SIGNATURES, ClientAuthorities, is_request_signed
+from balsa_certs.errors import Untrusted
+from balsa_certs.name_constraints import permits
+from balsa_certs.verification import MAX_SIGNATURES, ClientAuthorities, is_request_signed
 from tests.certs.hierarchy import CLIENT, SERVER, Issued, issue
 
 URI = x509.UniformResourceIdentifier

@@ -10,10 +10,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from certs.ca import CertificateAuthority
-from component_base.program import faults
-from component_base.program.exits import EXIT_REMOVED
-from store.client import StoreError
+from balsa_base.program import faults
+from balsa_base.program.exits import EXIT_REMOVED
+from balsa_certs.ca import CertificateAuthority
+from balsa_store.client import StoreError
 from tests.store.conftest import BalsaCluster, BalsaMember, TlsFiles, wait_ready
 from tests.support.ports import free_port
 from tests.support.waiting import stretched
@@ -50,7 +50,7 @@ class ChaosMember(BalsaMember):
             self.process = await asyncio.create_subprocess_exec(
                 sys.executable,
                 "-m",
-                "store.api",
+                "balsa_store.member",
                 *self._argv,
                 *self.flags,
                 stdout=log,

@@ -13,17 +13,17 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from component_base.program import durability
-from store.api.machine import StoreMachine
-from store.api.service import StoreService
-from store.mvcc import snapshot
-from store.mvcc.messages import TxnRequest
-from store.mvcc.store import MvccStore
-from store.raft.applier import Applier
-from store.raft.entry import unpack_commands
-from store.raft.replica import Replica
-from store.watch.hub import BROADCAST_ID, WatchHub
-from store.watch.stream import WatchResponse
+from balsa_base.program import durability
+from balsa_store.mvcc import snapshot
+from balsa_store.mvcc.messages import TxnRequest
+from balsa_store.mvcc.store import MvccStore
+from balsa_store.raft.core.applier import Applier
+from balsa_store.raft.core.replica import Replica
+from balsa_store.raft.storage.entry import unpack_commands
+from balsa_store.service.service import StoreService
+from balsa_store.state.machine import StoreMachine
+from balsa_store.watch.hub import BROADCAST_ID, WatchHub
+from balsa_store.watch.stream import WatchResponse
 
 
 class Defect(NamedTuple):

@@ -17,8 +17,8 @@ SOUND = "sound"
 # Every member is a fork of this process, also after the source on the disk has changed.
 _UP = """
 import sys
-from cluster import source
-from cluster.cli import main
+from balsa_launcher import source
+from balsa_tools.cli import main
 from tests.chaos import defects
 planted = defects.plant(sys.argv[1]) if sys.argv[1] in defects.DEFECTS else None
 source.is_same = lambda _: True
@@ -56,9 +56,9 @@ def _run(name: str, is_whole: bool) -> list[str]:
 
         try:
             python("-c", _UP, name, *flags, check=True)
-            outcome = json.loads(python("-m", "cluster.cli", "chaos", "--output=json"))
+            outcome = json.loads(python("-m", "balsa_cluster", "chaos", "--output=json"))
         finally:
-            python("-m", "cluster.cli", "down", "--delete", "--now")
+            python("-m", "balsa_cluster", "down", "--delete", "--now")
     findings = outcome["violations"] + (outcome["doubts"] if name == SOUND else [])
     first = findings[0].splitlines()[0][:200] if findings else "nothing found"
     print(f"{name:14} seed {outcome['seed']:<11} {time.monotonic() - began:4.0f} s  {first}", flush=True)

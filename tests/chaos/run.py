@@ -15,11 +15,11 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cluster import outages
-from cluster.chaos.consistency import records, situations, summary, words
-from cluster.chaos.consistency.compacting import Compaction
-from cluster.chaos.consistency.recording import SETTLE_TIMEOUT_S, Options, Recording
-from cluster.chaos.consistency.verify import Findings, verify
+from balsa_launcher import outages
+from balsa_tools.chaos.consistency import records, situations, summary, words
+from balsa_tools.chaos.consistency.compacting import Compaction
+from balsa_tools.chaos.consistency.recording import SETTLE_TIMEOUT_S, Options, Recording
+from balsa_tools.chaos.consistency.verify import Findings, verify
 from tests.chaos import second_opinion
 from tests.chaos.cluster import ChaosCluster, ChaosMember
 from tests.chaos.members import MemberFaults

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from cluster.chaos import linearizability
-from cluster.chaos.consistency import records as r
-from cluster.chaos.consistency.traffic import KEYS
+from balsa_tools.chaos import linearizability
+from balsa_tools.chaos.consistency import records as r
+from balsa_tools.chaos.consistency.traffic import KEYS
 
 _STEPS_PER_OPERATION = 50
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cluster.chaos.consistency import records as r
-from cluster.chaos.consistency.traffic import KEYS
+from balsa_tools.chaos.consistency import records as r
+from balsa_tools.chaos.consistency.traffic import KEYS
 from tests.chaos import second_opinion
 
 ROUTE = r.Route("client", "member", "grpc", False)

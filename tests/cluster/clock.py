@@ -9,8 +9,9 @@ import ssl
 import sys
 import time
 
-from cluster import cli, components
-from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage
+from balsa_launcher import components
+from balsa_launcher.components.component import LOCAL, Component, Count, Leaf, Place, Stage
+from balsa_tools import cli
 
 
 def main(argv: list[str]) -> int:

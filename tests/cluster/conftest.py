@@ -10,7 +10,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.home import Home
+from balsa_launcher.home import Home
 
 
 @pytest.fixture(autouse=True)
@@ -18,7 +18,7 @@ def two_cores_without_fsync() -> Iterator[None]:
     """On a larger machine the number of API servers would follow the load. A cluster's state is dozens of small
     files, and no test here loses power."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cluster.components.component.usable_cores", lambda: 2)
+        patch.setattr("balsa_launcher.components.component.usable_cores", lambda: 2)
         patch.setattr(os, "fsync", lambda _: None)
         yield
 

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, components
-from cluster.components import plan
-from cluster.errors import StateDamaged, StateNewer
-from cluster.home import Home
-from cluster.state import pki, spec_file
+from balsa_launcher import components
+from balsa_launcher.components import plan
+from balsa_launcher.errors import StateDamaged, StateNewer
+from balsa_launcher.home import Home
+from balsa_launcher.state import pki, spec_file
+from balsa_tools import cli
 from tests.cluster import clock
 from tests.e2e.conftest import Cluster
 from tests.support.waiting import stretched, until

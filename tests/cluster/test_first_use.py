@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.components import plan
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.supervisor.autoscale import Numbers
-from cluster.supervisor.loop import Supervisor
+from balsa_launcher.components import plan
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor.autoscale import Numbers
+from balsa_launcher.supervisor.loop import Supervisor
 
 
 def test_a_component_is_planned_once_somebody_uses_it(tmp_path: Path) -> None:

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from cluster import health
-from cluster.errors import ClusterError, NotRunning, Unavailable
-from cluster.home import Home
+from balsa_launcher import health
+from balsa_launcher.errors import ClusterError, NotRunning, Unavailable
+from balsa_launcher.home import Home
 from tests.support.waiting import until
 
 PAUSED, DOWN = {"state": "paused"}, {"state": "restarting", "pid": 0}

@@ -10,11 +10,11 @@ import struct
 
 import pytest
 
-from cluster import control
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.state import layout
-from node.images.store import Store
+from balsa_launcher import control
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.state import layout
+from balsa_node.images.store import Store
 
 # u::rwx,g::rwx,o::- as the kernel stores it: a version, then a tag, the permissions and an ID for each entry.
 TEAM_ACL = struct.pack("<I" + "HHi" * 3, 2, 1, 7, -1, 4, 7, -1, 32, 0, -1)

@@ -6,19 +6,20 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, settings
-from cluster.cluster_file import reader
-from cluster.cluster_file.description import Description
-from cluster.cluster_file.entries import BadFile
-from cluster.cluster_spec import ClusterSpec
-from cluster.components import plan
-from cluster.home import Home
-from cluster.lifecycle import changes
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.state import spec_file
-from control_plane.api import releases, version
-from node.agent import flags as node_flags
-from node.agent.node_object import Disk, Health, Machine, Settings, status
+from balsa_control_plane.api import releases, version
+from balsa_launcher import settings
+from balsa_launcher.cluster_file import reader
+from balsa_launcher.cluster_file.description import Description
+from balsa_launcher.cluster_file.entries import BadFile
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.components import plan
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.state import spec_file
+from balsa_node.agent import flags as node_flags
+from balsa_node.agent.node_object import Disk, Health, Machine, Settings, status
+from balsa_tools import cli
 
 KEY = settings.KUBERNETES_VERSION.key
 SHOWING = ("apiserver", "controller-manager", "node", "hollow-node")

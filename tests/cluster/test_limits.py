@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import control
-from cluster.bench import key_space
-from cluster.chaos import probes
-from cluster.components import component, hollow_node
-from cluster.faults import cable, slow_cable
-from cluster.lifecycle import crash_loop, up
-from cluster.log_view import lines
-from cluster.saved import file
-from cluster.snapshots import restore
-from cluster.state import relocation, roster
-from cluster.supervisor import log_rotation
-from cluster.sweep import faults, injection, programs
-from component_base.program.overload import MOST_SLOWDOWN
-from control_plane.api import machines, skipped_time
-from node.network.links import MTU_BYTES
-from store.api.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
+from balsa_base.program.overload import MOST_SLOWDOWN
+from balsa_control_plane.api import machines, skipped_time
+from balsa_launcher import control
+from balsa_launcher.components import component, hollow_node
+from balsa_launcher.faults import cable, slow_cable
+from balsa_launcher.lifecycle import crash_loop, up
+from balsa_launcher.state import relocation, roster
+from balsa_launcher.supervisor import log_rotation
+from balsa_node.network.links import MTU_BYTES
+from balsa_store.service.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
+from balsa_tools.bench import key_space
+from balsa_tools.chaos import probes
+from balsa_tools.log_view import lines
+from balsa_tools.saved import file
+from balsa_tools.snapshots import restore
+from balsa_tools.sweep import faults, injection, programs
 from tests.store.limits_page import figures, misfits
 
 PROMISED = {

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster import stop
-from cluster.home import Home
+from balsa_launcher import stop
+from balsa_launcher.home import Home
 from tests.support.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
@@ -219,8 +219,8 @@ def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
 SUPERVISOR = """
 import sys
 from pathlib import Path
-from cluster.home import Home
-from cluster.supervisor.loop import Supervisor
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor.loop import Supervisor
 home = Home(Path(sys.argv[1]))
 home.note_pid(home.take_lock())
 Supervisor(home, {}, {}, {}).run()
@@ -230,9 +230,8 @@ Supervisor(home, {}, {}, {}).run()
 def test_a_supervisor_that_does_not_listen_yet_is_ended_too(tmp_path: Path) -> None:
     home = Home(tmp_path)
     home.create()
-    starting = (
-        "import sys, time; from cluster.home import *; h = Home(Path(sys.argv[1])); h.note_pid(h.take_lock())"
-    )
+    starting = "import sys, time; from balsa_launcher.home import *; "
+    starting += "h = Home(Path(sys.argv[1])); h.note_pid(h.take_lock())"
     process = subprocess.Popen(
         [sys.executable, "-c", f"{starting}; print(flush=True); time.sleep(60)", str(tmp_path)],
         cwd=ROOT,

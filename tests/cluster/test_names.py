@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, commands
-from cluster.commands import hints, selection
-from cluster.home import Home
-from cluster.state import catalog, kubeconfigs, pki, spec_file
+from balsa_launcher.home import Home
+from balsa_launcher.state import catalog, kubeconfigs, pki, spec_file
+from balsa_tools import cli, commands
+from balsa_tools.commands import hints, selection
 
 ROOT = Path(__file__).parents[2]
 
@@ -95,7 +95,7 @@ def test_a_name_that_does_not_exist_never_means_another_cluster(user, capsys, li
 
 @pytest.mark.parametrize("command", commands.COMMANDS, ids=lambda each: each.name)
 def test_every_command_about_a_cluster_takes_a_name(command, capsys):
-    from cluster.commands.parser import _parsers
+    from balsa_tools.commands.parser import _parsers
 
     takes = "--name NAME" in _parsers([command.name])[1][command.name].format_help()
     assert takes == (command.name not in selection.ABOUT_ALL)

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from cluster import outages
-from cluster.errors import ClusterError
-from cluster.health import monitor
-from cluster.health.monitor import CannotProbe, Monitor, Probe
-from cluster.outages import Availability, Span
+from balsa_launcher import outages
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.health import monitor
+from balsa_launcher.health.monitor import CannotProbe, Monitor, Probe
+from balsa_launcher.outages import Availability, Span
 from tests.support import virtual_time
 
 

@@ -15,15 +15,13 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from cluster import cli, commands
-from cluster.commands import targets
-from cluster.components import COMPONENTS, load, plan
-from cluster.components.cloud_controller_manager import NAME as CLOUD
-from cluster.components.cloud_controller_manager import load_balancer_range
-from cluster.components.node import pod_cidr
-from cluster.errors import (
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.components import COMPONENTS, load, plan
+from balsa_launcher.components.cloud_controller_manager import NAME as CLOUD
+from balsa_launcher.components.cloud_controller_manager import load_balancer_range
+from balsa_launcher.components.node import pod_cidr
+from balsa_launcher.errors import (
     AlreadyRunning,
     ClusterError,
     NoSuchProcess,
@@ -32,8 +30,10 @@ from cluster.errors import (
     StateDamaged,
     StateNewer,
 )
-from cluster.home import Home
-from cluster.state import pki, ports, spec_file
+from balsa_launcher.home import Home
+from balsa_launcher.state import pki, ports, spec_file
+from balsa_tools import cli, commands
+from balsa_tools.commands import targets
 
 
 def test_a_specification_is_read_as_it_was_written(home: Home) -> None:

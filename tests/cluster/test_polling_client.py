@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster import client
+from balsa_launcher import client
 
 
 def test_polls_share_a_connection_for_a_moment(monkeypatch: pytest.MonkeyPatch) -> None:

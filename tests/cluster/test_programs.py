@@ -6,12 +6,12 @@ from contextlib import contextmanager
 import aiohttp
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from component_base.program.process import FatalError, Lifecycle
-from control_plane.cloud import main as cloud
-from node.hollow import main as hollow
-from node.ingress import main as ingress
-from node.registry import main as registry
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.cloud import main as cloud
+from balsa_node.hollow import main as hollow
+from balsa_node.ingress import main as ingress
+from balsa_node.registry import main as registry
 from tests.control_plane.apiserver.local import Local
 from tests.support.ports import free_port
 

@@ -5,15 +5,16 @@ import re
 
 import pytest
 
-from cluster import cli, settings
-from cluster.components import plan
-from cluster.home import Home
-from cluster.lifecycle import changes
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.saved import save
-from cluster.settings import table
-from cluster.settings.kinds import ComponentFlag, stays_inside
-from cluster.state import shared_settings, spec_file
+from balsa_launcher import settings
+from balsa_launcher.components import plan
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.settings import table
+from balsa_launcher.settings.kinds import ComponentFlag, stays_inside
+from balsa_launcher.state import shared_settings, spec_file
+from balsa_tools import cli
+from balsa_tools.saved import save
 
 CHANGED = {
     "nodes": "5",

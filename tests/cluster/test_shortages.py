@@ -11,18 +11,18 @@ from pathlib import Path
 
 import pytest
 
-from cluster import stop
-from cluster.errors import ClusterError
-from cluster.health import shortages
-from cluster.home import Home
+from balsa_launcher import stop
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.health import shortages
+from balsa_launcher.home import Home
 from tests.cluster.simulated.cluster import SMALL
 
 MIB = 256  # in blocks
 HOLDER = """
 import sys
 from pathlib import Path
-from cluster.home import Home
-from node import linux
+from balsa_launcher.home import Home
+from balsa_node import linux
 home = Home(Path(sys.argv[1]))
 home.note_pid(home.take_lock())
 linux.prctl_name(sys.argv[2])

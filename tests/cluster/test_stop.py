@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import stop
-from cluster.home import Home
-from component_base.program import waiting
+from balsa_base.program import waiting
+from balsa_launcher import stop
+from balsa_launcher.home import Home
 
 UP = 2**22 + 1  # no process has this PID, so it does not have the lock open
 

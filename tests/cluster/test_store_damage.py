@@ -7,8 +7,8 @@ from unittest import mock
 
 import pytest
 
-from cluster import health
-from cluster.commands import env
+from balsa_launcher import health
+from balsa_tools.commands import env
 
 
 @pytest.mark.costly

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cluster.health import store_refusal
-from cluster.store_access import StoreAccess
+from balsa_launcher.health import store_refusal
+from balsa_launcher.store_access import StoreAccess
 from tests.cluster.simulated.cluster import SMALL
 
 FULL = {"errors": ["memberID:1 alarm:NOSPACE "], "dbSize": "99", "dbSizeQuota": "100"}

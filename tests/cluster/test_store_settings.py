@@ -7,17 +7,17 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from cluster import cli
-from cluster.cluster_file import reader
-from cluster.components import plan, store_for_pods
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import own_keys, up
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.saved import objects
-from cluster.state import pki, spec_file
-from control_plane.apiserver.storage import codec
-from store.auth.reserved import ReservedKeys
+from balsa_control_plane.apiserver.storage import codec
+from balsa_launcher.cluster_file import reader
+from balsa_launcher.components import plan, store_for_pods
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import own_keys, up
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.state import pki, spec_file
+from balsa_store.auth.reserved import ReservedKeys
+from balsa_tools import cli
+from balsa_tools.saved import objects
 
 
 @pytest.fixture

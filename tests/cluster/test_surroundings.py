@@ -8,13 +8,13 @@ import sys
 
 import pytest
 
-from node.runtime import inherited
-from node.runtime.cri.containerd import local
+from balsa_node.runtime import inherited
+from balsa_node.runtime.cri.containerd import local
 from tests.cluster.simulated.cluster import SMALL
 
 COMMAND = """
 import os, signal, sys
-from cluster import cli
+from balsa_tools import cli
 {before}
 cli._dispatch_command_line = lambda words: print({shown})
 cli.main()

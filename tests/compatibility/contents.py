@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from certs.kubeconfig import KubeConfig
+from balsa_certs.kubeconfig import KubeConfig
 from tests.support.waiting import stretched
 
 Objects = dict[str, dict[str, Any]]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.home import Home
+from balsa_launcher.home import Home
 from tests.compatibility import contents, state
 from tests.compatibility.release import LAST, is_known, unpack
 from tests.compatibility.test_opens import check_workloads, lost

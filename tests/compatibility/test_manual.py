@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.commands import kind, parser
+from balsa_tools.commands import kind, parser
 from tests.compatibility import manual
 from tests.compatibility.release import ROOT, is_known
 from tests.support import own_machine

@@ -7,14 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster import control
-from cluster.client import ApiClient
-from cluster.home import Home
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher import control
+from balsa_launcher.client import ApiClient
+from balsa_launcher.home import Home
 from tests.compatibility.release import RELEASES, SECOND, is_known, unpack
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
-from tests.support.versions import PACKAGES, ROOT, Code
+from tests.support.layout import FOLDERS
+from tests.support.versions import ROOT, Code
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=0", "--controller-managers=1", "--nodes=1")
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -30,7 +31,7 @@ def test_a_cluster_of_an_old_release_has_to_be_stopped_first(commit: str, tmp_pa
     try:
         Code(unpack(commit, checkout)).balsa(home, "up", *SMALL)
         ApiClient(KubeConfig.load(home.admin)).send("POST", CONFIG_MAPS, {"metadata": {"name": "kept"}})
-        for package in PACKAGES:
+        for package in FOLDERS:
             shutil.rmtree(checkout / package, ignore_errors=True)  # a release has fewer
             (checkout / package).symlink_to(ROOT / package)
 

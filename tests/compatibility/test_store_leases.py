@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from store.api import recovery
-from store.client import StoreError
-from store.data_version import CONDITIONS_VERSION
+from balsa_store.backup import recovery
+from balsa_store.client import StoreError
+from balsa_store.data_version import CONDITIONS_VERSION
 from tests.compatibility.release import is_known, unpack
 from tests.store.conftest import BalsaCluster, tls, wait_ready  # noqa: F401 - a fixture
 from tests.support.waiting import eventually

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from store.client import Compare, Op
+from balsa_store.client import Compare, Op
 from tests.compatibility.release import LAST, THIRD, is_known, unpack
 from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
 from tests.support.ports import free_port

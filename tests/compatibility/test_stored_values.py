@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from cluster.home import Home
+from balsa_launcher.home import Home
 from tests.compatibility.release import is_known, unpack
 from tests.e2e.conftest import Cluster
 from tests.support import kubectl as kubectls

@@ -19,8 +19,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import websocket
 
-from certs.kubeconfig import KubeConfig
-from component_base.program.overload import Deadline
+from balsa_base.program.overload import Deadline
+from balsa_certs.kubeconfig import KubeConfig
 from tests.conformance import wire
 from tests.support.waiting import stretched
 

@@ -6,9 +6,9 @@ import struct
 from collections.abc import Iterator
 from typing import Any
 
-from control_plane.api import protobuf, protobuf_special, protobuf_wire
-from control_plane.api.resources import definition_name
-from control_plane.api.sources import message_name
+from balsa_control_plane.api import protobuf, protobuf_special, protobuf_wire
+from balsa_control_plane.api.resources import definition_name
+from balsa_control_plane.api.sources import message_name
 
 Object = dict[str, Any]
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from control_plane.api import feature_gates, version
+from balsa_control_plane.api import feature_gates, version
 from tests.store.members import in_process
 from tests.store.tls_files import tls
 from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time

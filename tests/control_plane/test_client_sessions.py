@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.layout import source_files
+
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster")
 
 
 def sessions() -> Iterator[tuple[str, ast.Call]]:
     """Where an aiohttp.ClientSession is made."""
-    for path in (found for package in PACKAGES for found in (ROOT / package).rglob("*.py")):
+    for path in source_files():
         text = path.read_text()
         if "ClientSession(" not in text:
             continue

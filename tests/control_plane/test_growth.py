@@ -11,15 +11,15 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from control_plane.controllers.context import Options
-from control_plane.controllers.main import Manager
-from control_plane.controllers.registry import CONTROLLERS
-from control_plane.scheduler import config
-from control_plane.scheduler.scheduler import Scheduler
-from node.hollow.behaviour import Defaults
-from node.hollow.pods import HollowPods
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.registry import CONTROLLERS
+from balsa_control_plane.scheduler import config
+from balsa_control_plane.scheduler.scheduler import Scheduler
+from balsa_node.hollow.behaviour import Defaults
+from balsa_node.hollow.pods import HollowPods
 from tests.control_plane.controllers.running import World
 from tests.control_plane.scheduler.build import HOST, node
 from tests.support.growth import assert_no_growth, counted_lines

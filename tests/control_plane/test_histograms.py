@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.program.series import Histograms
-from control_plane.apiserver import metrics
-from control_plane.apiserver.admission import measuring
-from control_plane.apiserver.admission.webhooks import measuring as webhooks
-from control_plane.apiserver.flowcontrol.tallies import Tally
-from control_plane.client import request_metrics
+from balsa_base.program.series import Histograms
+from balsa_control_plane.apiserver import metrics
+from balsa_control_plane.apiserver.admission import measuring
+from balsa_control_plane.apiserver.admission.webhooks import measuring as webhooks
+from balsa_control_plane.apiserver.flowcontrol.tallies import Tally
+from balsa_control_plane.client import request_metrics
 
 REQUESTS = "0.005 0.025 0.05 0.1 0.2 0.4 0.6 0.8 1 1.25 1.5 2 3 4 5 6 8 10 15 20 30 45 60"
 IDENTITY = "0.001 0.002 0.004 0.008 0.016 0.032 0.064 0.128 0.256 0.512 1.024 2.048 4.096 8.192 16.384"

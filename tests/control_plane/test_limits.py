@@ -5,11 +5,11 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.transport.http_connection import MAX_RESPONSE_BYTES
-from component_base.transport.tls_layer import RECORD_BYTES
-from control_plane.api import machines, patterns, selectors
-from control_plane.api.validation import config, metadata
-from control_plane.apiserver import (
+from balsa_base.transport.http_connection import MAX_RESPONSE_BYTES
+from balsa_base.transport.tls_layer import RECORD_BYTES
+from balsa_control_plane.api import machines, patterns, selectors
+from balsa_control_plane.api.validation import config, metadata
+from balsa_control_plane.apiserver import (
     limits,
     messages,
     negotiation,
@@ -18,25 +18,25 @@ from control_plane.apiserver import (
     turns,
     wiring,
 )
-from control_plane.apiserver.admission.webhooks import client as webhooks
-from control_plane.apiserver.authn import bearer
-from control_plane.apiserver.crd import costs, schemas
-from control_plane.apiserver.flowcontrol import fairness
-from control_plane.apiserver.handlers import list as lists
-from control_plane.apiserver.handlers import watch as watches
-from control_plane.apiserver.http1 import connection, requests, wire
-from control_plane.apiserver.patch.apply import last_applied
-from control_plane.apiserver.recording import options as recording
-from control_plane.apiserver.storage import leases, migration
-from control_plane.apiserver.watch_cache import cache
-from control_plane.client import events, leader_election, watch
-from control_plane.client.streams import duplex, takeover
-from control_plane.client.streams.spdy import connection as spdy
-from control_plane.client.streams.spdy import frames, headers, session
-from control_plane.journal import encoder, format, writer
-from store.api.service_parts import MAX_REQUEST_BYTES
-from store.client import pages
-from store.client.client import REQUEST_TIMEOUT_S
+from balsa_control_plane.apiserver.admission.webhooks import client as webhooks
+from balsa_control_plane.apiserver.authn import bearer
+from balsa_control_plane.apiserver.crd import costs, schemas
+from balsa_control_plane.apiserver.flowcontrol import fairness
+from balsa_control_plane.apiserver.handlers import list as lists
+from balsa_control_plane.apiserver.handlers import watch as watches
+from balsa_control_plane.apiserver.http1 import connection, requests, wire
+from balsa_control_plane.apiserver.patch.apply import last_applied
+from balsa_control_plane.apiserver.recording import options as recording
+from balsa_control_plane.apiserver.storage import leases, migration
+from balsa_control_plane.apiserver.watch_cache import cache
+from balsa_control_plane.client import events, leader_election, watch
+from balsa_control_plane.client.streams import duplex, takeover
+from balsa_control_plane.client.streams.spdy import connection as spdy
+from balsa_control_plane.client.streams.spdy import frames, headers, session
+from balsa_control_plane.journal import encoder, format, writer
+from balsa_store.client import pages
+from balsa_store.client.client import REQUEST_TIMEOUT_S
+from balsa_store.service.service_parts import MAX_REQUEST_BYTES
 from tests.store.limits_page import figures, misfits
 
 JOURNAL = writer.Bounds()

@@ -9,13 +9,16 @@ from pathlib import Path
 
 import pytest
 
+from balsa_base.program.installation import directory
+
 ROOT = Path(__file__).parents[2]
 
 
 def dataclasses_of(package: str) -> list[type]:
-    paths = [path for path in (ROOT / package).rglob("*.py") if "@dataclass" in path.read_text()]
+    paths = [path for path in directory(package).rglob("*.py") if "@dataclass" in path.read_text()]
     names = [
-        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__") for path in paths
+        ".".join(path.relative_to(directory(package).parent).with_suffix("").parts).removesuffix(".__init__")
+        for path in paths
     ]
     return [
         each
@@ -29,7 +32,9 @@ def needs_a_dict(kind: type) -> bool:
     return any(isinstance(each, cached_property) for each in vars(kind).values())
 
 
-@pytest.mark.parametrize("package", ["component_base", "certs", "store", "control_plane", "node"])
+@pytest.mark.parametrize(
+    "package", ["balsa_base", "balsa_certs", "balsa_store", "balsa_control_plane", "balsa_node"]
+)
 def test_a_dataclass_has_slots_unless_it_caches_a_property(package: str) -> None:
     found = dataclasses_of(package)
     assert found

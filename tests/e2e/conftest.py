@@ -32,7 +32,7 @@ class Cluster:
 
     def balsa(self, *words: str, check: bool = True, timeout_s: float = UP_TIMEOUT_S) -> str:
         done = subprocess.run(
-            [sys.executable, "-m", "cluster.cli", *words],
+            [sys.executable, "-m", "balsa_cluster", *words],
             env={**os.environ, "BALSA_HOME": str(self.home)},
             stdin=subprocess.DEVNULL,
             capture_output=True,

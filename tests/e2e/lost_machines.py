@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.machines import registration
+from balsa_launcher.machines import registration
 from tests.e2e.test_high_availability import ROLE, SURVIVES, machines, wait_until_whole
 from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
 from tests.support.interruption import Step, sweep

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster.home import Home
+from balsa_launcher.home import Home
 from tests.support import kubectl as kubectls
+from tests.support.layout import python_path
 from tests.support.waiting import stretched
 
 ROOT = Path(__file__).parents[2]
@@ -37,14 +38,14 @@ class Project:
         self.user.mkdir()
         script = self.directory / ".venv" / "bin" / "balsa"
         script.parent.mkdir(parents=True)
-        script.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m cluster.cli "$@"\n')
+        script.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m balsa_cluster "$@"\n')
         script.chmod(0o755)
 
     def run(self, script: str, within: str = ".") -> subprocess.CompletedProcess[str]:
         environment = {
             **{key: value for key, value in os.environ.items() if not key.startswith(OF_ANOTHER_CLUSTER)},
             "HOME": str(self.user),
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": python_path(),
         }
         return subprocess.run(
             ["bash", "-euo", "pipefail", "-c", kubectls.with_stretched_timeout(script)],

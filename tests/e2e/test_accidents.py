@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from certs import ca
-from cluster.home import Home
-from cluster.state import unfinished_restore
+from balsa_certs import ca
+from balsa_launcher.home import Home
+from balsa_launcher.state import unfinished_restore
 from tests.e2e.conftest import Cluster
 from tests.support import kubectl as kubectls
 from tests.support import leftovers

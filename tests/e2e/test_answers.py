@@ -52,7 +52,7 @@ def test_a_crash_is_explained_now_and_later(cluster: Cluster, newest: Kubectl) -
     newest("delete", "deployment", "crashy")
     assert "it was deleted at" in balsa("revert", "deployment/crashy", "--to", "now")
     then, name = f"rev:{pod['metadata']['resourceVersion']}", pod["metadata"]["name"]
-    assert "| no DB_URL" in balsa("at", then, sys.executable, "-m", "cluster.cli", "why", "pod", name)
+    assert "| no DB_URL" in balsa("at", then, sys.executable, "-m", "balsa_cluster", "why", "pod", name)
 
 
 def test_an_object_comes_back_as_it_was(cluster: Cluster, newest: Kubectl) -> None:

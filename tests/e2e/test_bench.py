@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
-from cluster import client
-from cluster.bench import plan
-from cluster.bench.loads.store import LEASE_TTL_S
-from cluster.client import ClusterClient
-from cluster.home import CLUSTERS_VARIABLE, Home
-from cluster.state import spec_file
-from cluster.supervisor import process_table
+from balsa_launcher import client
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.home import CLUSTERS_VARIABLE, Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import process_table
+from balsa_tools.bench import plan
+from balsa_tools.bench.loads.store import LEASE_TTL_S
 from tests.e2e.conftest import Cluster
 from tests.support.waiting import until
 
@@ -34,7 +34,7 @@ class Bench:
         self.api = ClusterClient(self.home, spec_file.load(self.home))
 
     def start(self, line: str) -> subprocess.Popen[bytes]:
-        words = [sys.executable, "-m", "cluster.cli", "bench", "-o", "json", *shlex.split(line)]
+        words = [sys.executable, "-m", "balsa_cluster", "bench", "-o", "json", *shlex.split(line)]
         return subprocess.Popen(
             words, env={**os.environ, "BALSA_HOME": str(self.home.root)}, stdout=subprocess.PIPE
         )
@@ -208,7 +208,7 @@ def test_what_a_killed_run_leaves_is_found_and_removed(bench: Bench) -> None:
 
 
 def vary(tmp_path: Path, line: str) -> subprocess.Popen[bytes]:
-    words = [sys.executable, "-m", "cluster.cli", "bench", "store-put", "-o", "json", *shlex.split(line)]
+    words = [sys.executable, "-m", "balsa_cluster", "bench", "store-put", "-o", "json", *shlex.split(line)]
     environment = os.environ | {CLUSTERS_VARIABLE: str(tmp_path / "data/clusters")}
     return subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, start_new_session=True)
 

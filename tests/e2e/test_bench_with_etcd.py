@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.home import CLUSTERS_VARIABLE, HOME_VARIABLE
+from balsa_launcher.home import CLUSTERS_VARIABLE, HOME_VARIABLE
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(not shutil.which("etcd"), reason="no etcd on this machine")
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("etcd"), reason="no etcd on thi
 def start(tmp_path: Path, line: str, **variables: str) -> subprocess.Popen[str]:
     places = {CLUSTERS_VARIABLE: str(tmp_path / "data/clusters"), HOME_VARIABLE: str(tmp_path / "home")}
     return subprocess.Popen(
-        [sys.executable, "-m", "cluster.cli", "bench", "store-put", "--with-etcd", *shlex.split(line)],
+        [sys.executable, "-m", "balsa_cluster", "bench", "store-put", "--with-etcd", *shlex.split(line)],
         env=os.environ | places | variables,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import pytest
 
-from node import linux
-from node.network.addresses import HOST_ADDRESS
-from tests.cluster.builder import images
+from balsa_node import linux
+from balsa_node.network.addresses import HOST_ADDRESS
 from tests.e2e.project import ROOT
 from tests.e2e.test_builds import User
 from tests.support import ordinary_user, privileges
+from tests.tools.builder import images
 
 OWN_ADDRESS, NAME_SERVER, MARKER_PORT, PROXY_PORT = "198.51.100.7", "127.0.0.53", 8000, 3128
 DOCKERFILE = f"""\
@@ -32,8 +32,8 @@ RUN unset http_proxy; wget -qO- http://{HOST_ADDRESS}:{MARKER_PORT}/ > host || t
 """
 AS_USER = """\
 import asyncio, os
-from cluster.builder import network
-from node import subordinate_ids
+from balsa_tools.builder import network
+from balsa_node import subordinate_ids
 
 async def main():
     async with network.opened({}) as own:

@@ -17,14 +17,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.builder import images
 from tests.e2e.project import ROOT, missing
 from tests.node.images import registry as registries
 from tests.node.images.build import Image, layer
+from tests.support.layout import python_path
 from tests.support.ports import free_port
 from tests.support.waiting import stretched, until
+from tests.tools.builder import images
 
-BALSA = (sys.executable, "-m", "cluster.cli")
+BALSA = (sys.executable, "-m", "balsa_cluster")
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
 
 
@@ -36,7 +37,7 @@ class User:
         self.environment = {
             name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"
         } | {
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": python_path(),
             "BALSA_HOME": str(directory / "home"),
             "BALSA_IMAGES": str(self.store),
             "BALSA_OFFLINE": "1",

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from tests.cluster.builder import images
 from tests.e2e.test_builds import SMALL, User
 from tests.support import builders
 from tests.support.waiting import until
+from tests.tools.builder import images
 
 DOCKERFILE = 'FROM busybox\nCOPY version /\nCMD ["sleep", "9999"]\n'
 

@@ -14,19 +14,19 @@ from pathlib import Path
 
 import pytest
 
-from cluster.client import FAILURES, ClusterClient
-from cluster.home import Home
-from cluster.state import spec_file
+from balsa_launcher.client import FAILURES, ClusterClient
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
 from tests.support.waiting import stretched, until
 
 # In a hurry, and content with the little that a busy machine leaves to the tests.
 UP = """
 import sys
-from cluster.supervisor import autoscale as by_load
+from balsa_launcher.supervisor import autoscale as by_load
 by_load.SETTLE_S = by_load.ADD_AFTER_S = by_load.DRAIN_AFTER_S = 2.0
 by_load.BUSY = by_load.IDLE = 0.06
-from cluster.cli import main
+from balsa_tools.cli import main
 sys.exit(main(["up", *sys.argv[1:]]))
 """
 

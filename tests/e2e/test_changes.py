@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster import control
-from cluster.client import FAILURES, ClusterClient, get
-from cluster.home import Home
-from cluster.state import spec_file
+from balsa_launcher import control
+from balsa_launcher.client import FAILURES, ClusterClient, get
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from tests.e2e.conftest import Cluster
 from tests.support import kubectl as kubectls
 from tests.support import leftovers

@@ -21,12 +21,11 @@ from urllib.request import urlopen
 import pytest
 
 from balsa_cluster import Cluster, pytest_session
-from balsa_cluster.balsa import COMMAND
-from cluster import client, control
-from cluster.chaos import catalog, plan, schedule, steady, strikes
-from cluster.client import ClusterClient
-from cluster.home import Home
-from cluster.state import spec_file
+from balsa_launcher import client, control
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_tools.chaos import catalog, plan, schedule, steady, strikes
 from tests.support import leftovers
 from tests.support.waiting import stretched, until
 
@@ -109,7 +108,7 @@ class Site:
 
     def chaos(self, directory: Path, line: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
-            [sys.executable, "-P", COMMAND, "chaos", "-o", "json", *shlex.split(line)],
+            [sys.executable, "-P", "-m", "balsa_cluster", "chaos", "-o", "json", *shlex.split(line)],
             env={**os.environ, **self.cluster.environment},
             cwd=directory,
             stdout=subprocess.PIPE,
@@ -303,7 +302,7 @@ def test_observing_tells_of_a_kill_by_hand_and_of_what_it_has_checked(site: Site
     )
     environment = {name: each for name, each in os.environ.items() if name != "PYTHONUNBUFFERED"}
     with subprocess.Popen(
-        [sys.executable, "-P", COMMAND, "chaos", "--observe", "--history=history.jsonl"],
+        [sys.executable, "-P", "-m", "balsa_cluster", "chaos", "--observe", "--history=history.jsonl"],
         env=environment | site.cluster.environment,
         cwd=tmp_path,
         stdout=subprocess.PIPE,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.cri.containerd import local
+from balsa_node.runtime.cri.containerd import local
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_nodes import container_statuses
 from tests.node.runtime.cri import archive

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.components import COMPONENTS
+from balsa_launcher.components import COMPONENTS
 from tests.e2e import test_envtest, test_prepared
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_images import SHELL, files_of_shell
@@ -174,7 +174,7 @@ def test_the_commands_that_describe_it(site, tmp_path):
 
 
 def test_the_dashboard_serves_its_page(site):
-    command = [sys.executable, "-m", "cluster.cli", "dashboard", "--no-open", "--http"]
+    command = [sys.executable, "-m", "balsa_cluster", "dashboard", "--no-open", "--http"]
     environment = os.environ | {"BALSA_HOME": str(site.home)}
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -1,5 +1,5 @@
 """Whatever kills, wipes and `etcdctl member` do to a real store, `status`, `why` and `up` name it, and their advice
-works when it is typed. tests/cluster/commands/test_dead_ends.py has the states that need no real processes."""
+works when it is typed. tests/tools/commands/test_dead_ends.py has the states that need no real processes."""
 
 import json
 import os
@@ -11,9 +11,9 @@ import sys
 
 import pytest
 
-from cluster.commands import env
-from cluster.home import Home
-from cluster.state import pki, spec_file
+from balsa_launcher.home import Home
+from balsa_launcher.state import pki, spec_file
+from balsa_tools.commands import env
 from tests.cluster.advice import commands_in
 from tests.e2e.conftest import Cluster
 from tests.support import ports
@@ -124,7 +124,7 @@ class Store(Cluster):
             "--name=store-2",
         ]
         with subprocess.Popen(
-            [sys.executable, "-m", "cluster.cli", "store", *flags], cwd=self.home.parent
+            [sys.executable, "-m", "balsa_cluster", "store", *flags], cwd=self.home.parent
         ) as guest:
             try:
                 until(lambda: "store-2" in [each.get("name") for each in self.members()], "its start")

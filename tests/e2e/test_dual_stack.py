@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from node.network import ipv6
+from balsa_node.network import ipv6
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_changes import SMALL
 from tests.support import kubectl as kubectls

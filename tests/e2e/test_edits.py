@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from cluster.home import Home
+from balsa_launcher.home import Home
 from tests.e2e.conftest import Cluster
 from tests.sim.edits.simulation import Simulation, modelled
 from tests.sim.edits.worlds import Real

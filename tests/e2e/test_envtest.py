@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 import pytest
 
-from certs import serviceaccount
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from cluster.client import ApiClient, Refused
-from cluster.envtest import etcd_flags
-from cluster.errors import ClusterError
-from cluster.supervisor import process_table
-from store.api import flags as store_flags
+from balsa_certs import serviceaccount
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.client import ApiClient, Refused
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.supervisor import process_table
+from balsa_store.member import flags as store_flags
+from balsa_tools.envtest import etcd_flags
 from tests.support import without_linux
 from tests.support.ports import free_port
 from tests.support.waiting import stretched, until
@@ -45,7 +45,7 @@ def environment(tmp_path: Path) -> dict[str, str]:
 def balsa(
     tmp_path: Path, *words: str, python: Sequence[str | Path] = (sys.executable,)
 ) -> subprocess.CompletedProcess[str]:
-    command = [*python, "-m", "cluster.cli", *words]
+    command = [*python, "-m", "balsa_cluster", *words]
     return subprocess.run(command, env=environment(tmp_path), capture_output=True, text=True, check=False)
 
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster.client import ApiClient
-from cluster.errors import ClusterError
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.client import ApiClient
+from balsa_launcher.errors import ClusterError
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.etcd import Etcd

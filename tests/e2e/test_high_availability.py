@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
 from tests.node.images.build import Image, layer

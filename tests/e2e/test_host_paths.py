@@ -12,6 +12,7 @@ from tests.compatibility import release
 from tests.e2e.test_changes import SMALL
 from tests.e2e.test_small_machine import PRIVILEGED, Nodes
 from tests.support import own_machine
+from tests.support.layout import python_path
 from tests.support.ordinary_user import USER
 
 # What a pod gets: whether it reads the machine's files, and where its writes go.
@@ -78,7 +79,14 @@ class Story(Nodes):
         source = release.unpack(RELEASES[version], self.home / "release")
         cache = f"PYTHONPYCACHEPREFIX={self.home}/cache"
         self.machine.run(
-            "env", f"PYTHONPATH={source}", cache, sys.executable, "-m", "cluster.cli", "up", *SMALL
+            "env",
+            f"PYTHONPATH={python_path(source)}",
+            cache,
+            sys.executable,
+            "-m",
+            "balsa_cluster",
+            "up",
+            *SMALL,
         )
 
 

@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from certs.ca import Validity
+from balsa_certs.ca import Validity
 from tests.conformance.client import Client
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
 from tests.support import kubectl as kubectls
@@ -23,11 +23,11 @@ from tests.support.waiting import stretched, until
 # Only the machine and the pace are made up: the cores, the CPU time of the servers, and how long things take.
 UP = """
 import datetime, pathlib, sys, time
-from certs import ca, tls
-from cluster.components import component
-from cluster.state import pki
-from cluster.supervisor import autoscale, loop
-from control_plane.apiserver import server
+from balsa_certs import ca, tls
+from balsa_launcher.components import component
+from balsa_launcher.state import pki
+from balsa_launcher.supervisor import autoscale, loop
+from balsa_control_plane.apiserver import server
 
 wanted = pathlib.Path(sys.argv[1])
 component.usable_cores = lambda: 16
@@ -43,7 +43,7 @@ autoscale.SETTLE_S = autoscale.ADD_AFTER_S = autoscale.DRAIN_AFTER_S = 1.0
 ca.LEAF_LIFETIME = pki.LEAF_LIFETIME = datetime.timedelta(seconds=100)
 loop.HOUSEKEEPING_S = tls.RELOAD_INTERVAL_S = server.SWEEP_INTERVAL_S = 2.0
 server.KEEPALIVE_TIMEOUT_S = 15.0
-from cluster.cli import main
+from balsa_tools.cli import main
 sys.exit(main(["up", *sys.argv[2:]]))
 """
 BOX = """

@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster.client import ApiClient
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle.etcd import require
-from cluster.state import layout, spec_file
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.client import ApiClient
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle.etcd import require
+from balsa_launcher.state import layout, spec_file
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
 from tests.support import leftovers
 from tests.support.etcd import Etcd

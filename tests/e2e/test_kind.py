@@ -14,7 +14,7 @@ from tests.support import leftovers
 
 SCRIPT = """
 set -eu
-eval "$("$PYTHON" -m cluster.cli env --kind)"
+eval "$("$PYTHON" -m balsa_cluster env --kind)"
 cd "$HOME"
 trap 'kind delete cluster --name shop' EXIT
 mkdir seed && echo mounted > seed/file

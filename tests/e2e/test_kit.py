@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from balsa_cluster.balsa import Balsa
-from cluster.commands import run
-from cluster.past import server
-from control_plane.journal import Journal
+from balsa_control_plane.journal import Journal
+from balsa_tools.commands import run
+from balsa_tools.past import server
 from tests.support import leftovers
+from tests.support.layout import python_path
 from tests.support.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
@@ -97,7 +98,7 @@ def run_pytest(directory: Path, *words: str) -> subprocess.CompletedProcess[str]
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--balsa-small", *words, "."],
         cwd=directory,
-        env={**os.environ, "PYTHONPATH": str(ROOT), "KUBECONFIG": os.devnull, "BALSA_NAME": "own"},
+        env={**os.environ, "PYTHONPATH": python_path(), "KUBECONFIG": os.devnull, "BALSA_NAME": "own"},
         capture_output=True,
         text=True,
         timeout=stretched(150),
@@ -131,7 +132,7 @@ def test_a_cluster_ends_with_the_command_that_it_was_for(tmp_path: Path) -> None
     """Even after a SIGKILL, of which that command hears nothing."""
     script = f'echo "$BALSA_HOME$KUBERNETES_SERVICE_HOST" > {tmp_path}/home; exec sleep 999'
     in_a_pod = {**os.environ, "KUBERNETES_SERVICE_HOST": "127.0.0.9"}
-    command = [sys.executable, "-m", "cluster.cli", "run", *SMALL, "--", "sh", "-c", script]
+    command = [sys.executable, "-m", "balsa_cluster", "run", *SMALL, "--", "sh", "-c", script]
     with subprocess.Popen(command, cwd=ROOT, env=in_a_pod, start_new_session=True) as running:
         until(
             lambda: (tmp_path / "home").exists() and (tmp_path / "home").read_text(), "the command runs", 60

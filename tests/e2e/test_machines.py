@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority, Validity
-from node.network.overlay.peers import hardware_address
+from balsa_certs.ca import CertificateAuthority, Validity
+from balsa_node.network.overlay.peers import hardware_address
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster.client import ClusterClient
-from cluster.home import Home
-from cluster.state import spec_file
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from tests.cluster.supervisor.test_store_members import members
 from tests.e2e.conftest import Cluster
 from tests.support import mishaps

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from cluster.home import Home
-from cluster.lifecycle import own_data, own_data_move
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
-from store.auth.messages import AuthState, Permission, Role, User
-from store.client import PermissionDenied, StoreClient
-from store.lease.table import Lease
-from store.mvcc.messages import Record
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import own_data, own_data_move
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_store.auth.messages import AuthState, Permission, Role, User
+from balsa_store.client import PermissionDenied, StoreClient
+from balsa_store.lease.table import Lease
+from balsa_store.mvcc.messages import Record
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.etcd import Etcd

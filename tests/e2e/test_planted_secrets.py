@@ -7,7 +7,7 @@ from base64 import b64encode
 from collections import defaultdict
 from pathlib import Path
 
-from control_plane.journal import Journal
+from balsa_control_plane.journal import Journal
 from tests.e2e.conftest import Cluster
 from tests.packaging.test_variables import MAY_HOLD_SECRETS
 from tests.support import leftovers

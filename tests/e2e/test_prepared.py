@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 
-from cluster.state import ports
+from balsa_launcher.state import ports
 from tests.e2e.project import Project, needs_a_shell
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.node.images.build import Image, layer

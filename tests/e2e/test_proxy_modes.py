@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from node.network import ipv6
+from balsa_node.network import ipv6
 from tests.e2e import peer
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_changes import SMALL

@@ -19,9 +19,9 @@ from typing import Any
 
 import pytest
 
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
 from tests.support import leftovers
 from tests.support.waiting import until
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster import control
-from cluster.home import Home
+from balsa_launcher import control
+from balsa_launcher.home import Home
 from tests.e2e.conftest import Cluster
 from tests.support import kubectl as kubectls
 from tests.support.kubectl import Kubectl

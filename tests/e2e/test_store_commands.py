@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.waiting import stretched
 
-BALSA, ETCDCTL = (sys.executable, "-m", "cluster.cli", "store"), ("etcdctl",)
+BALSA, ETCDCTL = (sys.executable, "-m", "balsa_cluster", "store"), ("etcdctl",)
 BYTES = bytes(range(256)) + b"\n"
 LINES = """
 put a 1

@@ -8,9 +8,8 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from balsa_cluster.balsa import COMMAND
-from certs import tls
-from store.client import StoreClient, StoreError
+from balsa_certs import tls
+from balsa_store.client import StoreClient, StoreError
 from tests.support.client_history import History
 from tests.support.client_load import Load
 from tests.support.lan import SMALL, Lan
@@ -28,7 +27,9 @@ def test_the_history_is_linearizable_under_partitions_and_a_cluster_runs_on_top(
             for file in (user.directory / "store-certs" / host.name).iterdir():
                 (host.directory / file.name).write_bytes(file.read_bytes())
             log = running.enter_context((host.directory / "log").open("w"))
-            member = running.enter_context(host.start(sys.executable, str(COMMAND), *words, stderr=log))
+            member = running.enter_context(
+                host.start(sys.executable, "-m", "balsa_cluster", *words, stderr=log)
+            )
             running.callback(member.kill)
 
         script = (

@@ -44,7 +44,7 @@ def test_a_power_loss_of_all_members_loses_nothing_though_its_run_is_killed(bals
     losses = log.read_text().count("the power is lost")
     for number in range(50):
         balsa_store.put(f"key-{number}", "acknowledged")
-    chaos = [sys.executable, "-m", "cluster.cli", "chaos", "--rest=0s", "--fault=power-loss all for=10m"]
+    chaos = [sys.executable, "-m", "balsa_cluster", "chaos", "--rest=0s", "--fault=power-loss all for=10m"]
     with subprocess.Popen(chaos, env=environment, stdout=subprocess.DEVNULL) as run:
         try:
             until(lambda: log.read_text().count("the power is lost") > losses, "the power loss", 60)

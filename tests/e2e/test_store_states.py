@@ -16,14 +16,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from cluster import client, commands
-from cluster.cluster_spec import ClusterSpec
-from cluster.commands import parser
-from cluster.errors import NO_API
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
-from store.client import NoSpace, prefix_end
+from balsa_launcher import client
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import NO_API
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_store.client import NoSpace, prefix_end
+from balsa_tools import commands
+from balsa_tools.commands import parser
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.waiting import stretched, until
@@ -197,7 +198,7 @@ class Site(Cluster):
         with (
             log.open("w") as output,
             subprocess.Popen(
-                [sys.executable, "-m", "cluster.cli", *shlex.split(row.line.format(then=self.then))],
+                [sys.executable, "-m", "balsa_cluster", *shlex.split(row.line.format(then=self.then))],
                 env=os.environ | variables,
                 cwd=self.directory,
                 stdin=subprocess.PIPE,

@@ -10,16 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from cluster import control
-from cluster.errors import NotRunning
-from cluster.home import Home
-from cluster.supervisor import process_table
-from node.network.namespaces import HolderClient
+from balsa_launcher import control
+from balsa_launcher.errors import NotRunning
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor import process_table
+from balsa_node.network.namespaces import HolderClient
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers
 from tests.support.failover import clients, trials
 from tests.support.failover.balsa import Balsa
-from tests.support.versions import PACKAGES, ROOT, Code
+from tests.support.layout import FOLDERS
+from tests.support.versions import ROOT, Code
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
@@ -32,9 +33,9 @@ class Checkout(Cluster):
     def __init__(self, directory: Path) -> None:
         super().__init__(directory / "home")
         self.state, self.code = Home(self.home), Code(directory / "code")
-        for package in PACKAGES:
+        for package in FOLDERS:
             shutil.copytree(ROOT / package, self.code.source / package)
-        self.edit("cluster/errors.py", "# an earlier commit")
+        self.edit("cluster/balsa_launcher/errors.py", "# an earlier commit")
         self.code.balsa(self.state, "up", *SIZE)
         self.faults = Balsa(self.state)
         self.web = self.faults.serve_web()
@@ -102,12 +103,12 @@ def test_code_that_cannot_take_over_changes_nothing(own: Checkout) -> None:
 
 def test_a_fault_after_a_pull(own: Checkout) -> None:
     """A fork of the supervisor would mix its code with the modules that the agent imports later."""
-    own.edit("node/proxy/rules.py", "# a later commit")
+    own.edit("node/balsa_node/proxy/rules.py", "# a later commit")
     own.faults.faults()["kill another agent"](lambda: None)
     assert "the cluster runs another version of Balsa" in own.balsa("status")
     restarted = [row for row in own.status()["processes"] if row["component"] == "node" and row["restarts"]]
     assert [row["restarts"] for row in restarted] == [1]
-    assert b"from cluster.cli import main" in Path(f"/proc/{restarted[0]['pid']}/cmdline").read_bytes()
+    assert b"-m\0balsa_cluster\0" in Path(f"/proc/{restarted[0]['pid']}/cmdline").read_bytes()
 
 
 def test_an_upgrade_fails_no_request_and_restarts_no_container(own: Checkout) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster.past import server
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_tools.past import server
 from tests.e2e.conftest import Cluster
 from tests.support.kubectl import Kubectl
 from tests.support.waiting import until

@@ -7,7 +7,7 @@ import base64
 import json
 from typing import Any
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.support.kubectl import Kubectl
 from tests.support.waiting import until
 

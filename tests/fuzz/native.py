@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 import hatch_build
-from control_plane.api import native
+from balsa_control_plane.api import native
 
 BINARY = "BALSA_TEST_SANITIZED_EXTENSION"
 TESTS = [f"tests/control_plane/api/test_{each}.py" for each in ("varint_boundaries", "native", "sharing")]

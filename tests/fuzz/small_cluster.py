@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from balsa_cluster import Cluster
-from cluster.home import Home
+from balsa_launcher.home import Home
 
 
 @contextmanager

@@ -14,40 +14,41 @@ from typing import Any
 
 import msgspec
 
-from component_base.encodings.protobuf import Malformed
-from component_base.transport import http2_frames as f
-from component_base.transport.hpack_decoder import BadBlock
-from component_base.transport.http2_endpoint import Http2Endpoint
-from component_base.transport.http_parser import ResponseParser
-from component_base.transport.http_syntax import BadMessage
-from component_base.transport.http_syntax import ProtocolError as BadResponse
-from control_plane.api import protobuf
-from control_plane.apiserver.http1.requests import RequestReader
-from node.dns import foreign, wire
-from store.api import machine, messages
-from store.api.errors import BadRequest
-from store.api.etcd_buckets import EtcdView
-from store.api.etcd_restore import restore
-from store.api.grpc.connection import MAX_STREAMS, Connection
-from store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest, literal
-from store.api.grpc.protobuf import _numbers, read
-from store.api.grpc.unary import UNARY
-from store.api.http1_parser import RequestParser
-from store.api.json_names import decode as decode_json
-from store.api.leases import LeaseKeeper
-from store.bbolt.pages import BadFile
-from store.bbolt.reader import Reader
-from store.bbolt.writer import Writer
-from store.client import Op, channel_codec, channel_frames
-from store.data_version import LATEST_VERSION
-from store.mvcc import messages as kv
-from store.mvcc.snapshot import Damaged
-from store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode
-from store.raft.errors import ProtocolError, StorageError
-from store.raft.interface import RaftStatus, Role
-from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.wal import Wal
+from balsa_base.encodings.protobuf import Malformed
+from balsa_base.transport import http2_frames as f
+from balsa_base.transport.hpack_decoder import BadBlock
+from balsa_base.transport.http2_endpoint import Http2Endpoint
+from balsa_base.transport.http_parser import ResponseParser
+from balsa_base.transport.http_syntax import BadMessage
+from balsa_base.transport.http_syntax import ProtocolError as BadResponse
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.apiserver.http1.requests import RequestReader
+from balsa_node.dns import foreign, wire
+from balsa_store.api.gateway.json_names import decode as decode_json
+from balsa_store.api.grpc.connection import MAX_STREAMS, Connection
+from balsa_store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest, literal
+from balsa_store.api.grpc.protobuf import _numbers, read
+from balsa_store.api.grpc.unary import UNARY
+from balsa_store.api.http.http1_parser import RequestParser
+from balsa_store.backup.etcd_buckets import EtcdView
+from balsa_store.backup.etcd_restore import restore
+from balsa_store.bbolt.pages import BadFile
+from balsa_store.bbolt.reader import Reader
+from balsa_store.bbolt.writer import Writer
+from balsa_store.client import Op, channel_codec, channel_frames
+from balsa_store.data_version import LATEST_VERSION
+from balsa_store.errors import BadRequest
+from balsa_store.mvcc import messages as kv
+from balsa_store.mvcc.snapshot import Damaged
+from balsa_store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode
+from balsa_store.raft.errors import ProtocolError, StorageError
+from balsa_store.raft.interface import RaftStatus, Role
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
+from balsa_store.raft.storage.wal import Wal
+from balsa_store.service import messages
+from balsa_store.state import machine
+from balsa_store.state.leases import LeaseKeeper
 from tests.store.raft.memory_disk import MemoryDisk
 
 DIRECTORY = Path("/data")

@@ -8,11 +8,13 @@ from functools import cache
 from typing import NamedTuple
 
 from tests.support import tiers
+from tests.support.layout import DIRECTORIES, FOLDERS
 from tests.support.tiers import E2E, INTEGRATION, UPGRADE
 
 
 class Group(NamedTuple):
-    """`tests` has beginnings of paths below tests/, and `folders` beginnings of the paths that they test."""
+    """`tests` has beginnings of paths below tests/, and `folders` beginnings of the paths that they test,
+    without the name of the package: `node/dns/` stands for node/balsa_node/dns/."""
 
     name: str
     tier: str
@@ -39,35 +41,33 @@ GROUPS = (
     ),
     Group("node", INTEGRATION, "node/", "node/"),
     Group("control-plane", INTEGRATION, "control_plane/", "control_plane/"),
-    Group("store", INTEGRATION, "store/ chaos/ balsa_cluster/store/", "store/ certs/ balsa_cluster/store/"),
-    Group("cluster", INTEGRATION, "cluster/", "cluster/"),
+    Group("store", INTEGRATION, "store/ chaos/ kit/store/", "store/ certs/ kit/store/"),
+    Group("cluster", INTEGRATION, "cluster/ tools/", "cluster/ tools/"),
     Group("simulations", INTEGRATION, "sim/", "store/ control_plane/controllers/ cluster/machines/"),
     Group("others", INTEGRATION, "", ""),
     Group("conformance", E2E, "conformance/", "control_plane/ node/"),
     Group("servers", E2E, _e2e("high_availability"), f"cluster/machines/ node/machine/ {_LIFECYCLE}"),
-    Group("kills", E2E, _e2e("kill_matrix"), "cluster/supervisor/ cluster/health/ cluster/chaos/ node/dns/"),
-    Group("killed-commands", E2E, _e2e("killed_commands"), f"cluster/machines/ cluster/saved/ {_LIFECYCLE}"),
+    Group("kills", E2E, _e2e("kill_matrix"), "cluster/supervisor/ cluster/health/ tools/chaos/ node/dns/"),
+    Group("killed-commands", E2E, _e2e("killed_commands"), f"cluster/machines/ tools/saved/ {_LIFECYCLE}"),
     Group(
         "machines",
         E2E,
         _e2e("machines store_on_machines existing_etcd own_data"),
-        "cluster/machines/ cluster/lifecycle/ cluster/saved/ node/machine/ node/network/ store/",
+        "cluster/machines/ cluster/lifecycle/ tools/saved/ node/machine/ node/network/ store/",
     ),
-    Group(
-        "examples", E2E, "examples/", "cluster/sweep/ cluster/faults/ cluster/chaos/ balsa_cluster/ examples/"
-    ),
+    Group("examples", E2E, "examples/", "tools/sweep/ cluster/faults/ tools/chaos/ kit/ examples/"),
     Group(
         "chaos",
         E2E,
         _e2e(
             "chaos bench bench_with_etcd slow_and_dead store_only store_states store_commands store_clients"
         ),
-        "cluster/chaos/ cluster/faults/ cluster/bench/ store/",
+        "tools/chaos/ cluster/faults/ tools/bench/ store/",
     ),
     Group(
         "lifecycle",
         E2E,
-        f"cluster/ shortages/ {_e2e('accidents by_load housekeeping changes store_size supervisor')}",
+        f"cluster/ tools/ shortages/ {_e2e('accidents by_load housekeeping changes store_size supervisor')}",
         f"{_LIFECYCLE} cluster/health/ component_base/ certs/",
     ),
     Group("kubectl", E2E, "e2e/kubectl/ e2e/tunnels/", f"{_API} node/agent/streaming/"),
@@ -77,10 +77,10 @@ GROUPS = (
         "manual",
         E2E,
         f"packaging/ {_e2e('first_session builds tutorial raft_lesson prepared edits kind kit envtest')}",
-        "README.md docs/ pyproject.toml cluster/ balsa_cluster/",
+        "README.md docs/ pyproject.toml cluster/ tools/ kit/",
     ),
     Group("core", E2E, _e2e("core"), ""),
-    Group("workloads", E2E, "", "control_plane/ node/ cluster/why/ cluster/past/ balsa_cluster/"),
+    Group("workloads", E2E, "", "control_plane/ node/ tools/why/ tools/past/ kit/"),
     Group("upgrade", UPGRADE, "", f"{_LIFECYCLE} store/ control_plane/apiserver/storage/"),
 )
 
@@ -95,12 +95,19 @@ def touched(paths: Iterable[str]) -> list[Group]:
     return [each for each in GROUPS if any(_belongs_to(each, path) for path in paths)]
 
 
+def in_package(path: str) -> str:
+    """Insert the package's name into a path of `Group.folders`."""
+    folder, _, rest = path.partition("/")
+    directory = dict(zip(FOLDERS, DIRECTORIES, strict=True)).get(folder)
+    return f"{directory}/{rest}" if directory else path
+
+
 def _belongs_to(group: Group, path: str) -> bool:
     if path.startswith("tests/"):
         folder = path.rpartition("/")[0] + "/"
         is_harness = not path.removeprefix(folder).startswith("test_")
         return any(each == path or (is_harness and each.startswith(folder)) for each in files_of(group))
-    return not group.folders or path.startswith(tuple(group.folders.split()))
+    return not group.folders or path.startswith(tuple(map(in_package, group.folders.split())))
 
 
 def _group_of(file: str, tier: str) -> Group:

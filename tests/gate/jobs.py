@@ -62,7 +62,7 @@ def full(cores: int) -> list[Job]:
     """Return every group with its long tests, the quick tier with its coverage, the README in each kind of
     container, other versions of the dependencies, the benchmarks, the manual, the soak, the galleries, and all
     mutants."""
-    guards = [each for each in table.PACKAGES if any(file.startswith(each) for file in table.GUARDS)]
+    guards = [each for each in table.FOLDERS if any(file.startswith(each) for file in table.GUARDS)]
     return [
         *_first(cores, "coverage"),
         *(job for group in sorted(groups.GROUPS, key=_has_no_cluster) for job in _jobs_of(group)),

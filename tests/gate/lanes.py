@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from node import linux
+from balsa_node import linux
 from tests.gate.jobs import Job
 
 _MORE_THAN_CORES = 1

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.commands import COMMANDS
+from balsa_tools.commands import COMMANDS
 from tests.gate import groups, jobs, lanes, report
 from tests.gate.jobs import Job
 from tests.support import privileges, tiers
@@ -45,12 +45,12 @@ def test_the_full_run_has_each_file_of_each_tier_once_and_the_core_twice():
 def test_the_groups_name_only_what_exists():
     tests = {f"tests/{each}" for group in groups.GROUPS for each in group.tests.split()}
     folders = {each for group in groups.GROUPS for each in group.folders.split()}
-    assert [each for each in tests | folders if not Path(each).exists()] == []
+    assert [path for path in tests | folders if not Path(groups.in_package(path)).exists()] == []
 
 
 def test_the_core_types_every_command():
     text = Path("tests/e2e/test_core.py").read_text()
-    typed = re.findall(r'(?:\.balsa\((?:tmp_path, )?|\.count\(|"cluster\.cli", )\s*"([\w-]+)"', text)
+    typed = re.findall(r'(?:\.balsa\((?:tmp_path, )?|\.count\(|"-m",\s+"balsa_cluster",)\s*"([\w-]+)"', text)
     assert {each.name for each in COMMANDS} - set(typed) == set()
 
 
@@ -59,12 +59,12 @@ def test_the_core_types_every_command():
     ("path", "chosen", "left_out"),
     [
         (
-            "node/dns/zone.py",
+            "node/balsa_node/dns/zone.py",
             {"node", "network-dual_stack-rootless", "core-root"},
             {"store", "servers", "guards"},
         ),
         (
-            "store/raft/wal.py",
+            "store/balsa_store/raft/storage/wal.py",
             {"store", "simulations", "upgrade", "guards"},
             {"node", "kubectl-tunnels-rootless"},
         ),

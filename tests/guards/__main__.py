@@ -1,8 +1,8 @@
 """Try every mutant of the guards, and fail if one survives that is not listed as equivalent.
 
     make guards                                          all guards
-    make guards ARGS=store/raft/wal.py                   some files or folders
-    make guards ARGS="--again store/raft tests/store/raft/test_wal.py"
+    make guards ARGS=store/balsa_store/raft/storage/wal.py                   some files or folders
+    make guards ARGS="--again store/balsa_store/raft tests/store/raft/test_wal.py"
                                                          only the last run's survivors, with these tests only
 
 Mutants run in a copy of the tree, away from the machine (see tests/mutation/confinement.py).
@@ -46,7 +46,7 @@ def main() -> int:
     args = _arguments()
     tests = [each for each in args.paths if each.startswith("tests")]
     named = [each for each in args.paths if each not in tests]
-    files = list(filter(table.is_guard, table.source_files(named or table.PACKAGES)))
+    files = list(filter(table.is_guard, table.source_files(named or table.FOLDERS)))
     if not files:
         sys.exit(f"no guard is in {' '.join(named)}; tests/guards/files/ lists them")
     if not args.report:

@@ -15,15 +15,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-PACKAGES = (
-    "component_base",
-    "certs",
-    "store",
-    "control_plane",
-    "node",
-    "cluster",
-    "balsa_cluster",
-)
+from tests.support.layout import FOLDERS
+
 HERE = Path(__file__).parent
 
 
@@ -65,7 +58,7 @@ def tests_of(file: str) -> tuple[str, ...]:
     return GUARDS.get(max(filter(file.startswith, GUARDS), key=len, default=""), ())
 
 
-def source_files(paths: Iterable[str] = PACKAGES) -> list[str]:
+def source_files(paths: Iterable[str] = FOLDERS) -> list[str]:
     """List the Python files at or below these paths of the working directory."""
     found = (file for each in map(Path, paths) for file in ([each] if each.is_file() else each.rglob("*.py")))
     return sorted({str(each) for each in found if "_build" not in each.parts})

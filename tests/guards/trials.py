@@ -25,7 +25,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program import overload
+from balsa_base.program import overload
 from tests.guards.clauses import BYTES_EACH, DIFFERED, ON, Mutant
 from tests.mutation import confinement
 from tests.support.failures import TEMPORARY_DIRECTORY

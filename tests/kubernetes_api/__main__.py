@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from control_plane.api import feature_gates, version
+from balsa_control_plane.api import feature_gates, version
 from tests.kubernetes_api import modules, news, table
 
 RELEASE = f"{version.RELEASE}.2"  # from which the table is derived

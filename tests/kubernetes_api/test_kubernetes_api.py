@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from control_plane.api import feature_gates, version
+from balsa_control_plane.api import feature_gates, version
 from tests.kubernetes_api import __main__ as tool
 from tests.kubernetes_api import modules, news, table
 

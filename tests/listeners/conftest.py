@@ -14,16 +14,16 @@ from unittest.mock import AsyncMock
 import pytest
 from aiohttp import web
 
-from cluster.dashboard import server as dashboard
-from cluster.dashboard.board import Board
-from cluster.dashboard.sessions import Sessions
-from cluster.home import Home
-from component_base.program.health import HealthServer
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.messages import Request, Response
-from control_plane.apiserver.server import HTTPServer
-from node.agent.server import KubeletServer
-from node.registry import server as registry
+from balsa_base.program.health import HealthServer
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.messages import Request, Response
+from balsa_control_plane.apiserver.server import HTTPServer
+from balsa_launcher.home import Home
+from balsa_node.agent.server import KubeletServer
+from balsa_node.registry import server as registry
+from balsa_tools.dashboard import server as dashboard
+from balsa_tools.dashboard.board import Board
+from balsa_tools.dashboard.sessions import Sessions
 from tests.node.ingress.rig import Rig, echo
 from tests.store.members import Cluster, in_process  # noqa: F401
 from tests.store.tls_files import TlsFiles, tls  # noqa: F401

@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from node import linux
+from balsa_node import linux
 from tests.machines.debian import Base
 from tests.machines.shell import PORTS, Failed, Shell
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from node import linux
+from balsa_node import linux
 from tests.machines.debian import Base
 from tests.machines.shell import PORTS, Shell
 

@@ -16,8 +16,7 @@ ENFORCED = "✓ cgroups   cgroup v2: limits of memory and CPU are enforced"
 MEMORY_MAX, CPU_MAX = "67108864", "50000 100000"  # of guest/shop.yaml
 DELEGATION = "/etc/systemd/system/user@.service.d/delegate.conf"
 START_PODMAN = "systemctl --user enable --now podman.socket"
-MODULES = "PYTHONPATH=$(echo /opt/venv/lib/*/site-packages/balsa_cluster/_lib)"
-RUNTIME = f"{MODULES} python /opt/guest/runtime.py"
+RUNTIME = "python /opt/guest/runtime.py"
 RUNTIME_WORKS = ("plain: may unshare", "seccomp: may not unshare", "greedy: OOMKilled 137")
 
 
@@ -153,8 +152,8 @@ def root(laptop: Laptop) -> None:
     shell.prompt = "root@terminal#"
     shell.run("balsa doctor", ENFORCED)
     shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
-    enter = "python -c 'from cluster.supervisor import scope; print(scope.settle(\"\"))'"
-    shell.run(f"{MODULES} unshare --pid --fork --mount-proc {enter}", "outside this PID namespace")
+    enter = "python -c 'from balsa_launcher.supervisor import scope; print(scope.settle(\"\"))'"
+    shell.run(f"unshare --pid --fork --mount-proc {enter}", "outside this PID namespace")
     shell.run(f"balsa up {SMALLEST}")
     _deploy(shell, MEMORY_MAX, CPU_MAX)
     _exceed_limit(shell)

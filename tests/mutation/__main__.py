@@ -15,21 +15,12 @@ from collections import Counter
 from pathlib import Path
 
 from tests.mutation import confinement, mutants, probes, runner, selection
-
-SOURCE = (
-    "component_base",
-    "certs",
-    "store",
-    "control_plane",
-    "node",
-    "cluster",
-    "balsa_cluster",
-)
+from tests.support.layout import FOLDERS
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mutation", description=__doc__)
-    parser.add_argument("paths", nargs="*", default=SOURCE, metavar="PATH", help="default: all source")
+    parser.add_argument("paths", nargs="*", default=FOLDERS, metavar="PATH", help="default: all source")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--count", type=int, default=200)
     parser.add_argument("--tests", action="append", metavar="PATH", help="use only these quick tests")
@@ -45,7 +36,7 @@ def main() -> int:
     if not drawn:
         parser.error("these paths have no mutants")
     runner.prepare()
-    with probes.inserted(drawn, _files(SOURCE)) as hits:
+    with probes.inserted(drawn, _files(FOLDERS)) as hits:
         survey = runner.survey(args.tests or ["tests"], hits)
     print(f"{len(survey.seconds)} tests pass without a mutant", flush=True)
     for test in survey.failed:

@@ -20,6 +20,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.support import privileges
+from tests.support.layout import python_path
 
 COPY = "BALSA_MUTANTS_COPY"  # tells the second process where the copy is
 _NAMESPACES = "BALSA_MUTANTS_NAMESPACES"
@@ -47,7 +48,7 @@ def run_again(module: str = "tests.mutation", shared: Path | None = None) -> int
         copy = shutil.copytree(Path.cwd(), Path(scratch, "tree"), symlinks=True, ignore=_not_copied)
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "KUBE"))}
         environment, unshare = kept | {COPY: str(copy), "HOME": scratch}, _unshare()
-        environment |= {_NAMESPACES: "1"} if unshare else {"PYTHONPATH": str(copy)}
+        environment |= {_NAMESPACES: "1"} if unshare else {"PYTHONPATH": python_path(copy)}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         if shared:
             shared.mkdir(parents=True, exist_ok=True)

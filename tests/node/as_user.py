@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 
-from node.network import fabric
+from balsa_node.network import fabric
 
 
 def main(arguments: list[str]) -> int:

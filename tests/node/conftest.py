@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node import linux
-from node.network.fabric import Fabric
+from balsa_node import linux
+from balsa_node.network.fabric import Fabric
 from tests.node.fake_kernel import kernel
 from tests.node.network.fake_netlink import networks
 from tests.node.virtual_time import virtual_time

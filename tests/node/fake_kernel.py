@@ -1,7 +1,7 @@
 """The kernel as one process sees it, for code that needs root: namespaces, mounts, users, fork and exec.
 
-Inside `with kernel:` it stands behind the C library of `node.linux` and behind `os`. It reads arguments by the
-numbers of Linux's headers, and fails the test for those that Linux does not know. Nothing is forked, killed or
+Inside `with kernel:` it stands behind the C library of `balsa_node.linux` and behind `os`. It reads arguments by
+the numbers of Linux's headers, and fails the test for those that Linux does not know. Nothing is forked, killed or
 mounted.
 """
 
@@ -27,7 +27,7 @@ from typing import Any
 
 import pytest
 
-from node import linux
+from balsa_node import linux
 from tests.node.fake_files import Files
 
 CHILD = 4242  # the PID of what is forked

@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from node import subordinate_ids
-from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
+from balsa_node import subordinate_ids
+from balsa_node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
 from tests.support import ordinary_user, privileges
+from tests.support.layout import python_path
 from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration
@@ -38,7 +39,7 @@ def _python() -> list[str]:
         if candidate and _as_user([candidate, "-c", "pass"]).returncode == 0:
             return [
                 "env",
-                f"PYTHONPATH={ROOT}:{packages}",
+                f"PYTHONPATH={python_path()}:{packages}",
                 "PYTHONDONTWRITEBYTECODE=1",
                 "HOME=/tmp",
                 candidate,
@@ -107,8 +108,8 @@ def with_ranges(tmp_path: Path) -> list[str]:
 SCRIPT = """
 import os, sys
 from pathlib import Path
-from node import linux, subordinate_ids
-from node.agent.volumes import cleanup
+from balsa_node import linux, subordinate_ids
+from balsa_node.agent.volumes import cleanup
 place = Path(sys.argv[1], "of-a-pod")
 def write():
     place.mkdir(mode=0o700)

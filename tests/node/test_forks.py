@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node import forks
+from balsa_node import forks
 
 pytestmark = pytest.mark.slow
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import os, signal, sys
 from pathlib import Path
-from node import forks
+from balsa_node import forks
 
 def fill(*descriptors):
     for each in descriptors:
@@ -26,7 +26,7 @@ def interrupt_children():
     os.register_at_fork(after_in_child=lambda: os.kill(os.getpid(), signal.SIGINT))
 
 def without_descriptors():
-    from cluster.supervisor import standby
+    from balsa_launcher.supervisor import standby
     def stand_by(*_):
         raise OSError(24, "Too many open files")
     standby._stand_by, made = stand_by, standby.Standby()
@@ -34,7 +34,7 @@ def without_descriptors():
     return made.pid
 
 def component():
-    from cluster.supervisor import fork
+    from balsa_launcher.supervisor import fork
     return fork.start_function(lambda: print("lost") or 3, Path("/dev/full"), [report], title="t")
 
 parent, report = os.getpid(), os.dup(1)

@@ -5,15 +5,15 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
-from component_base.transport.http2_frames import MAX_FRAME_BYTES, MAX_WINDOW_BYTES
-from control_plane.api.validation.config import MAX_BYTES as SECRET_BYTES
-from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES as API_HEAD_BYTES
-from node.agent import cri_log, ended_logs, log_reader, static_pods
-from node.agent import server as kubelet_api
-from node.agent.streaming import over_websocket
-from node.dns import server as dns
-from node.images import (
+from balsa_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
+from balsa_base.transport.http2_frames import MAX_FRAME_BYTES, MAX_WINDOW_BYTES
+from balsa_control_plane.api.validation.config import MAX_BYTES as SECRET_BYTES
+from balsa_control_plane.apiserver.http1.requests import MAX_HEAD_BYTES as API_HEAD_BYTES
+from balsa_node.agent import cri_log, ended_logs, log_reader, static_pods
+from balsa_node.agent import server as kubelet_api
+from balsa_node.agent.streaming import over_websocket
+from balsa_node.dns import server as dns
+from balsa_node.images import (
     answers,
     client,
     registry,
@@ -22,16 +22,16 @@ from node.images import (
     unpack,
     worker,
 )
-from node.ingress import router
-from node.ingress.http2 import connection as http2
-from node.ingress.http2 import relay as http2_relay
-from node.ingress.proxy import client_side, message, server_side
-from node.network import links, relay
-from node.network.egress import udp
-from node.network.netfilter import batch, held_packets
-from node.network.overlay import relay as overlay_relay
-from node.runtime.process import exec_output, pumps, spec
-from node.runtime.process.shim import attachment, clients, container, logs, processes, spawner
+from balsa_node.ingress import router
+from balsa_node.ingress.http2 import connection as http2
+from balsa_node.ingress.http2 import relay as http2_relay
+from balsa_node.ingress.proxy import client_side, message, server_side
+from balsa_node.network import links, relay
+from balsa_node.network.egress import udp
+from balsa_node.network.netfilter import batch, held_packets
+from balsa_node.network.overlay import relay as overlay_relay
+from balsa_node.runtime.process import exec_output, pumps, spec
+from balsa_node.runtime.process.shim import attachment, clients, container, logs, processes, spawner
 from tests.store.limits_page import figures, misfits
 
 PROMISED = {

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from node import linux
+from balsa_node import linux
 from tests.node.fake_kernel import CHILD, Kernel
 
 

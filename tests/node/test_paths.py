@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from node.agent import path_names
-from node.agent.errors import VolumeError
-from node.agent.plugins.places import Places
-from node.agent.volumes import local_path, payload, subpath
-from node.agent.volumes.node_paths import NodePaths
-from node.images import tree
-from node.images.errors import Damaged
-from node.images.unpack import unpack
-from node.runtime.process import image_files
+from balsa_node.agent import path_names
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.volumes import local_path, payload, subpath
+from balsa_node.agent.volumes.node_paths import NodePaths
+from balsa_node.images import tree
+from balsa_node.images.errors import Damaged
+from balsa_node.images.unpack import unpack
+from balsa_node.runtime.process import image_files
 from tests.node.images.build import layer
 from tests.support.tables import outcome, parsed
 

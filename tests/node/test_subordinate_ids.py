@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from node import subordinate_ids
-from node.subordinate_ids import Ranges
+from balsa_node import subordinate_ids
+from balsa_node.subordinate_ids import Ranges
 
 ME = getpass.getuser()
 BOTH = f"other:100000:65536\n{ME}:200000:1000\n{os.getuid()}:300000:10\n{ME}:odd:1\n"

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from node import linux, subordinate_ids
-from node.subordinate_ids import Ranges
+from balsa_node import linux, subordinate_ids
+from balsa_node.subordinate_ids import Ranges
 from tests.node.fake_kernel import CHILD, Kernel
 
 

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from cluster.commands import COMMANDS
-from cluster.commands.parser import _parsers
+from balsa_tools.commands import COMMANDS
+from balsa_tools.commands.parser import _parsers
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/flags.md"
 # The guides refer to the flags of these commands. The others have few, which their `--help` shows.

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster import commands
-from cluster.commands.parser import _parsers
+from balsa_tools import commands
+from balsa_tools.commands.parser import _parsers
 from tests.packaging import flag_tables
 
 ROOT = Path(__file__).resolve().parents[2]

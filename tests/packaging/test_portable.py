@@ -8,16 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.layout import source_files
+
 ROOT = Path(__file__).parents[2]
-PACKAGES = (
-    "balsa_cluster",
-    "component_base",
-    "certs",
-    "store",
-    "control_plane",
-    "node",
-    "cluster",
-)
 NEWER = {
     "errno": "EHWPOISON",
     "fcntl": "F_OFD_.* F_.*SEAL.* FICLONE.* F_[GS]ET_.*RW_HINT RWH_.* F_DUPFD_QUERY",
@@ -59,5 +52,5 @@ def test_a_newer_name_is_found_however_it_is_imported(source: str, found: list[s
 
 @pytest.mark.costly
 def test_newer_system_calls_and_constants_come_from_our_own_modules() -> None:
-    files = [file for each in PACKAGES for file in (ROOT / each).rglob("*.py")]
+    files = list(source_files())
     assert {file: found for file in files if (found := newer_names(file.read_text()))} == {}

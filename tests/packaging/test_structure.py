@@ -13,15 +13,16 @@ from pathlib import Path
 import grimp
 import pytest
 
-from control_plane.api import version
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_base.program.installation import PACKAGES
+from balsa_control_plane.api import version
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from tests.support.layout import DIRECTORIES
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster")
 LARGE_FOLDER_MODULES = 8
 MAPPED = sorted(
     str(each.parent.relative_to(ROOT))
-    for package in PACKAGES
+    for package in DIRECTORIES
     for each in (ROOT / package).rglob("__init__.py")
     if len(list(each.parent.glob("*.py"))) > LARGE_FOLDER_MODULES
 )
@@ -30,7 +31,7 @@ MAPPED = sorted(
 @pytest.mark.slow
 def test_no_modules_import_one_another_in_a_circle() -> None:
     """Imports inside functions and for types count too."""
-    graph = grimp.build_graph(*PACKAGES, "balsa_cluster", cache_dir=None)
+    graph = grimp.build_graph(*PACKAGES, cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
     circle: list[str] = []
     try:
@@ -48,7 +49,7 @@ def test_of_all_tests_only_those_of_the_benchmarks_import_them() -> None:
 
 
 def test_every_package_says_what_it_is() -> None:
-    inits = [path for package in PACKAGES for path in (ROOT / package).rglob("__init__.py")]
+    inits = [path for package in DIRECTORIES for path in (ROOT / package).rglob("__init__.py")]
     assert [path for path in inits if not ast.get_docstring(ast.parse(path.read_text()))] == []
 
 
@@ -65,7 +66,7 @@ def test_the_release_of_kubernetes_is_named_in_one_place() -> None:
     spelled = re.compile(rf"(?<![\d.]){re.escape(version.RELEASE)}(?!\d)")
     found = [
         f"{path.relative_to(ROOT)}:{node.lineno}"
-        for package in PACKAGES
+        for package in DIRECTORIES
         for path in (ROOT / package).rglob("*.py")
         if spelled.search(text := path.read_text())
         for node in _literals(ast.parse(text))
@@ -97,7 +98,7 @@ MAY_BE_PRIVATE = re.compile(r"\.(?<!\bself\.)_(?!\w*__\b)|import (\([^)]*|.*)\b_
 def test_private_names_stay_in_their_module() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{line} {name}"
-        for package in PACKAGES
+        for package in DIRECTORIES
         for path in sorted((ROOT / package).rglob("*.py"))
         if MAY_BE_PRIVATE.search(text := path.read_text())
         for line, name in _foreign_private_names(ast.parse(text))

@@ -13,73 +13,73 @@ import pytest
 from tests.support.constants import constant
 
 KUBELET = """
-    port                                   10250  node.agent.flags:DEFAULT_PORT
-                                                  control_plane.api.kubelet_port:KUBELET_PORT
-    authentication.webhook.cacheTTL           2m  node.agent.access:TOKEN_TTL_S
-    cacheAuthorizedTTL                        5m  node.agent.access:ALLOWED_TTL_S
-    cacheUnauthorizedTTL                     30s  node.agent.access:DENIED_TTL_S
-    nodeStatusReportFrequency                 5m  node.agent.node_status:REPORT_INTERVAL_S
-                                                  node.hollow.nodes:REPORT_INTERVAL_S
-    renewals in the duration of a lease        4  node.agent.node_status:RENEWALS_PER_LEASE
-                                                  node.hollow.nodes:RENEWALS_PER_LEASE
-    syncFrequency                             1m  node.agent.pod_worker:RESYNC_S
-    volumeStatsAggPeriod                      1m  node.agent.volumes.usage:MAX_AGE_S
-    runtimeRequestTimeout                     2m  node.runtime.cri.service:TIMEOUT_S
-    containerLogMonitorInterval              10s  node.runtime.cri.log_rotation:INTERVAL_S
-    cpuCFSQuotaPeriod in microseconds     100000  node.agent.qos:PERIOD_US
-    least CFS quota in microseconds         1000  node.agent.qos:MIN_QUOTA_US
-    least CPU shares                           2  node.agent.qos:MIN_SHARES
-                                                  node.runtime.process.limits:MIN_SHARES
-    userNamespaces.idsPerPod               65536  node.runtime.process.shim.own_users:COUNT
-    period of eviction                       10s  node.agent.eviction.manager:INTERVAL_S
-    wait for an evicted pod's cleanup        30s  node.agent.eviction.manager:CLEANUP_TIMEOUT_S
-    period of image collection                5m  node.agent.image_keeper:COLLECT_INTERVAL_S
-    period of the list of images             30s  node.agent.image_keeper:LIST_INTERVAL_S
-    first backoff                            10s  node.agent.starter:IMAGE_BACKOFF_S
-                                                  node.hollow.pod:FIRST_BACKOFF_S
-    longest backoff                           5m  node.agent.starter:MAX_IMAGE_BACKOFF_S
-                                                  node.hollow.pod:MAX_BACKOFF_S
-    run that resets the backoff              10m  node.agent.restart:RESET_AFTER_S
-    least grace period                        2s  node.agent.termination:MIN_GRACE_S
-    terminationGracePeriodSeconds            30s  node.agent.pod_spec:DEFAULT_GRACE_S
-    termination message                      4Ki  node.agent.container_files:MAX_MESSAGE_BYTES
-    FallbackToLogsOnError                    2Ki  node.agent.container_files:FALLBACK_BYTES
-    FallbackToLogsOnError in lines            80  node.agent.container_files:FALLBACK_LINES
-    output of a probe                       10Ki  node.agent.handlers:MAX_OUTPUT_BYTES
-                                                  node.agent.http_get:MAX_BODY_BYTES
-    redirects of Go's HTTP client             10  node.agent.http_get:MAX_REDIRECTS
-                                                  node.images.web:MAX_REDIRECTS
-    search list of resolv.conf              2048  node.agent.dns:MAX_SEARCH_CHARACTERS
-    life of a token before its renewal       24h  node.agent.tokens:MAX_AGE_S
-    share of it before its renewal           0.8  node.agent.tokens:RENEW_AT
-    creation of streams                      30s  node.agent.streaming.over_spdy:CREATION_TIMEOUT_S
-                                                  node.agent.streaming.port_forward:PAIR_TIMEOUT_S
-    message of CRI                          16Mi  node.runtime.cri.service:MAX_MESSAGE_BYTES
-                                                  node.runtime.process.exec_output:MAX_OUTPUT_BYTES
-    period of relisting containers            1s  node.runtime.cri.watch:POLL_INTERVAL_S
-    call of a CSI driver                      2m  node.agent.plugins.csi_driver:TIMEOUT_S
-    call of a DRA driver                     45s  node.agent.plugins.claims:TIMEOUT_S
-    PreStartContainer                        30s  node.agent.plugins.device_plugin:TIMEOUT_S
-    grace of a device plugin that ended       5m  node.agent.plugins.devices:GRACE_S
-    system-cluster-critical           2000000000  node.agent.eviction.ranking:SYSTEM_CRITICAL_PRIORITY
+    port                                   10250  balsa_node.agent.flags:DEFAULT_PORT
+                                                  balsa_control_plane.api.kubelet_port:KUBELET_PORT
+    authentication.webhook.cacheTTL           2m  balsa_node.agent.access:TOKEN_TTL_S
+    cacheAuthorizedTTL                        5m  balsa_node.agent.access:ALLOWED_TTL_S
+    cacheUnauthorizedTTL                     30s  balsa_node.agent.access:DENIED_TTL_S
+    nodeStatusReportFrequency                 5m  balsa_node.agent.node_status:REPORT_INTERVAL_S
+                                                  balsa_node.hollow.nodes:REPORT_INTERVAL_S
+    renewals in the duration of a lease        4  balsa_node.agent.node_status:RENEWALS_PER_LEASE
+                                                  balsa_node.hollow.nodes:RENEWALS_PER_LEASE
+    syncFrequency                             1m  balsa_node.agent.pod_worker:RESYNC_S
+    volumeStatsAggPeriod                      1m  balsa_node.agent.volumes.usage:MAX_AGE_S
+    runtimeRequestTimeout                     2m  balsa_node.runtime.cri.service:TIMEOUT_S
+    containerLogMonitorInterval              10s  balsa_node.runtime.cri.log_rotation:INTERVAL_S
+    cpuCFSQuotaPeriod in microseconds     100000  balsa_node.agent.qos:PERIOD_US
+    least CFS quota in microseconds         1000  balsa_node.agent.qos:MIN_QUOTA_US
+    least CPU shares                           2  balsa_node.agent.qos:MIN_SHARES
+                                                  balsa_node.runtime.process.limits:MIN_SHARES
+    userNamespaces.idsPerPod               65536  balsa_node.runtime.process.shim.own_users:COUNT
+    period of eviction                       10s  balsa_node.agent.eviction.manager:INTERVAL_S
+    wait for an evicted pod's cleanup        30s  balsa_node.agent.eviction.manager:CLEANUP_TIMEOUT_S
+    period of image collection                5m  balsa_node.agent.image_keeper:COLLECT_INTERVAL_S
+    period of the list of images             30s  balsa_node.agent.image_keeper:LIST_INTERVAL_S
+    first backoff                            10s  balsa_node.agent.starter:IMAGE_BACKOFF_S
+                                                  balsa_node.hollow.pod:FIRST_BACKOFF_S
+    longest backoff                           5m  balsa_node.agent.starter:MAX_IMAGE_BACKOFF_S
+                                                  balsa_node.hollow.pod:MAX_BACKOFF_S
+    run that resets the backoff              10m  balsa_node.agent.restart:RESET_AFTER_S
+    least grace period                        2s  balsa_node.agent.termination:MIN_GRACE_S
+    terminationGracePeriodSeconds            30s  balsa_node.agent.pod_spec:DEFAULT_GRACE_S
+    termination message                      4Ki  balsa_node.agent.container_files:MAX_MESSAGE_BYTES
+    FallbackToLogsOnError                    2Ki  balsa_node.agent.container_files:FALLBACK_BYTES
+    FallbackToLogsOnError in lines            80  balsa_node.agent.container_files:FALLBACK_LINES
+    output of a probe                       10Ki  balsa_node.agent.handlers:MAX_OUTPUT_BYTES
+                                                  balsa_node.agent.http_get:MAX_BODY_BYTES
+    redirects of Go's HTTP client             10  balsa_node.agent.http_get:MAX_REDIRECTS
+                                                  balsa_node.images.web:MAX_REDIRECTS
+    search list of resolv.conf              2048  balsa_node.agent.dns:MAX_SEARCH_CHARACTERS
+    life of a token before its renewal       24h  balsa_node.agent.tokens:MAX_AGE_S
+    share of it before its renewal           0.8  balsa_node.agent.tokens:RENEW_AT
+    creation of streams                      30s  balsa_node.agent.streaming.over_spdy:CREATION_TIMEOUT_S
+                                                  balsa_node.agent.streaming.port_forward:PAIR_TIMEOUT_S
+    message of CRI                          16Mi  balsa_node.runtime.cri.service:MAX_MESSAGE_BYTES
+                                                  balsa_node.runtime.process.exec_output:MAX_OUTPUT_BYTES
+    period of relisting containers            1s  balsa_node.runtime.cri.watch:POLL_INTERVAL_S
+    call of a CSI driver                      2m  balsa_node.agent.plugins.csi_driver:TIMEOUT_S
+    call of a DRA driver                     45s  balsa_node.agent.plugins.claims:TIMEOUT_S
+    PreStartContainer                        30s  balsa_node.agent.plugins.device_plugin:TIMEOUT_S
+    grace of a device plugin that ended       5m  balsa_node.agent.plugins.devices:GRACE_S
+    system-cluster-critical           2000000000  balsa_node.agent.eviction.ranking:SYSTEM_CRITICAL_PRIORITY
 """
 CONTAINERD = """
-    max_container_log_line_size             16Ki  node.runtime.cri.containerd.settings:MAX_LOG_LINE_BYTES
-    exit code of a failed start              128  node.runtime.process.shim.launch:EXIT_START_ERROR
-    exit code that is not known              255  node.runtime.process.sandbox:EXIT_UNKNOWN
+    max_container_log_line_size             16Ki  balsa_node.runtime.cri.containerd.settings:MAX_LOG_LINE_BYTES
+    exit code of a failed start              128  balsa_node.runtime.process.shim.launch:EXIT_START_ERROR
+    exit code that is not known              255  balsa_node.runtime.process.sandbox:EXIT_UNKNOWN
 """
 LINUX = """
-    MAXSYMLINKS                               40  node.agent.volumes.subpath:MAX_LINKS
-                                                  node.agent.volumes.node_paths:MAX_LINKS
-                                                  node.images.tree:MAX_LINKS
-                                                  node.runtime.process.image_files:MAX_LINKS
-    NAME_MAX                                 255  node.agent.container_files:MAX_NAME_BYTES
-    PATH_MAX                                4096  node.images.tar:MAX_NAME_CHARACTERS
-    HOST_NAME_MAX                             64  node.agent.hostnames:MAX_KERNEL_NAME
-    MAXNS                                      3  node.dns.upstream:MAX_SERVERS
-    BPF_MAXINSNS                            4096  node.runtime.process.seccomp.filter:MAX_INSTRUCTIONS
-    kernel.overflowuid                     65534  node.runtime.process.shim.layers:OVERFLOW_ID
-    nf_conntrack_tcp_timeout_established    120h  node.network.netfilter.connections:LIFETIME_S
+    MAXSYMLINKS                               40  balsa_node.agent.volumes.subpath:MAX_LINKS
+                                                  balsa_node.agent.volumes.node_paths:MAX_LINKS
+                                                  balsa_node.images.tree:MAX_LINKS
+                                                  balsa_node.runtime.process.image_files:MAX_LINKS
+    NAME_MAX                                 255  balsa_node.agent.container_files:MAX_NAME_BYTES
+    PATH_MAX                                4096  balsa_node.images.tar:MAX_NAME_CHARACTERS
+    HOST_NAME_MAX                             64  balsa_node.agent.hostnames:MAX_KERNEL_NAME
+    MAXNS                                      3  balsa_node.dns.upstream:MAX_SERVERS
+    BPF_MAXINSNS                            4096  balsa_node.runtime.process.seccomp.filter:MAX_INSTRUCTIONS
+    kernel.overflowuid                     65534  balsa_node.runtime.process.shim.layers:OVERFLOW_ID
+    nf_conntrack_tcp_timeout_established    120h  balsa_node.network.netfilter.connections:LIFETIME_S
 """
 APISERVER = """
     --min-request-timeout                    30m  .handlers.watch:MIN_TIMEOUT_S
@@ -108,8 +108,8 @@ APISERVER = """
     life of a mounted token                3607s  .authn.token_claims:WARN_ONLY_EXPIRATION_S
                                                   .admission.plugins.service_account:TOKEN_EXPIRATION_S
     longest life of a token                  4Gi  .authn.token_issuer:MAX_EXPIRATION_S
-                                                  control_plane.api.validation.csi:_MAX_TOKEN_S
-                                                  control_plane.api.validation.volumes:_MAX_TOKEN_S
+                                                  balsa_control_plane.api.validation.csi:_MAX_TOKEN_S
+                                                  balsa_control_plane.api.validation.volumes:_MAX_TOKEN_S
     timeout of an authorization webhook      30s  .authz.configuration:MAX_TIMEOUT_S
     its matchConditions                       64  .authz.configuration:MAX_CONDITIONS
     its cached answers                      8192  .authz.webhook:MAX_REMEMBERED
@@ -132,33 +132,33 @@ APISERVER = """
 CEL = """
     cost of one call                     1000000  .budget:PER_CALL_LIMIT
                                                   .devices:MAX_COST
-    cost of all calls for an object     10000000  control_plane.apiserver.crd.rules:RUNTIME_COST_BUDGET
+    cost of all calls for an object     10000000  balsa_control_plane.apiserver.crd.rules:RUNTIME_COST_BUDGET
                                                   .policies.expressions:PER_POLICY_LIMIT
     cost of matchConditions              2500000  .policies.expressions:MATCH_CONDITIONS_LIMIT
-    estimate of one rule                10000000  control_plane.apiserver.crd.cel_checks:RULE_COST_LIMIT
-    estimate of a definition           100000000  control_plane.apiserver.crd.cel_checks:TOTAL_COST_LIMIT
-    least estimate that is named         1000000  control_plane.apiserver.crd.cel_checks:_WORTH_TELLING
+    estimate of one rule                10000000  balsa_control_plane.apiserver.crd.cel_checks:RULE_COST_LIMIT
+    estimate of a definition           100000000  balsa_control_plane.apiserver.crd.cel_checks:TOTAL_COST_LIMIT
+    least estimate that is named         1000000  balsa_control_plane.apiserver.crd.cel_checks:_WORTH_TELLING
     cost of an authorizer's check         350000  .call_costs:CHECK_COST
                                                   .policies.authorizer:_COST
     characters of an expression           100000  .lexer:MAX_EXPRESSION_CHARS
     types that are checked for a policy       10  .policies.type_checking:MAX_TYPES
 """
 CLIENT_GO = """
-    --leader-elect-renew-deadline            10s  control_plane.client.leader_election:RENEW_DEADLINE_S
-    --leader-elect-retry-period               2s  control_plane.client.leader_election:RETRY_PERIOD_S
-    jitter of that period                    1.2  control_plane.client.leader_election:JITTER_FACTOR
-    page of a list                           500  control_plane.client.informer:LIST_PAGE
-    shortest watch                            5m  control_plane.client.watch:MIN_TIMEOUT_S
-    first delay of a work queue            0.005  control_plane.client.workqueue:BASE_DELAY_S
-    longest delay of a work queue          1000s  control_plane.client.workqueue:MAX_DELAY_S
-    age of a token from a file                1m  control_plane.client.transport:TOKEN_REREAD_S
-    attempts to write an event                12  control_plane.client.events:MAX_TRIES
-    message of an event                     1024  control_plane.client.events:MAX_MESSAGE_CHARS
-    events that are remembered              4096  control_plane.client.event_correlator:MAX_REMEMBERED
+    --leader-elect-renew-deadline            10s  balsa_control_plane.client.leader_election:RENEW_DEADLINE_S
+    --leader-elect-retry-period               2s  balsa_control_plane.client.leader_election:RETRY_PERIOD_S
+    jitter of that period                    1.2  balsa_control_plane.client.leader_election:JITTER_FACTOR
+    page of a list                           500  balsa_control_plane.client.informer:LIST_PAGE
+    shortest watch                            5m  balsa_control_plane.client.watch:MIN_TIMEOUT_S
+    first delay of a work queue            0.005  balsa_control_plane.client.workqueue:BASE_DELAY_S
+    longest delay of a work queue          1000s  balsa_control_plane.client.workqueue:MAX_DELAY_S
+    age of a token from a file                1m  balsa_control_plane.client.transport:TOKEN_REREAD_S
+    attempts to write an event                12  balsa_control_plane.client.events:MAX_TRIES
+    message of an event                     1024  balsa_control_plane.client.events:MAX_MESSAGE_CHARS
+    events that are remembered              4096  balsa_control_plane.client.event_correlator:MAX_REMEMBERED
 """
 CONTROLLER_MANAGER = """
     --secure-port                          10257  .main:DEFAULT_PORT
-    that of the cloud's                    10258  control_plane.cloud.flags:DEFAULT_PORT
+    that of the cloud's                    10258  balsa_control_plane.cloud.flags:DEFAULT_PORT
     --node-monitor-grace-period              50s  .context:Options.node_monitor_grace_period_s
     --node-eviction-rate                     0.1  .context:Options.node_eviction_rate
     --secondary-node-eviction-rate          0.01  .context:Options.secondary_node_eviction_rate
@@ -201,34 +201,34 @@ SCHEDULER = """
     least image that scores                 23Mi  .plugins.image_locality:MIN_THRESHOLD_BYTES
     image that scores most                1000Mi  .plugins.image_locality:MAX_CONTAINER_THRESHOLD_BYTES
     reservedFor of a claim                   256  .dynamic_resources.claims:MAX_RESERVED
-                                                  control_plane.controllers.resourceclaim.plan:MAX_RESERVED
+                                                  balsa_control_plane.controllers.resourceclaim.plan:MAX_RESERVED
 """
 ETCD = """
-    largest message of gRPC                  2Mi  store.api.grpc.call:MAX_MESSAGE_BYTES
-    fragment of a watch                   1536Ki  store.api.watch_session:FRAGMENT_BYTES
-    --grpc-keepalive-min-time                 5s  store.api.grpc.keepalive:MIN_TIME_S
-    time between pings without a call         2h  store.api.grpc.keepalive:IDLE_MIN_TIME_S
-    pings too many that are forgiven           2  store.api.grpc.keepalive:MAX_STRIKES
-    --grpc-keepalive-timeout                 20s  store.api.grpc.server:PONG_TIMEOUT_S
-    --bcrypt-cost                             10  store.auth.passwords:COST
-    --snapshot-count                       10000  store.raft.config:RaftConfig.snapshot_count
-    --snapshot-catchup-entries              5000  store.raft.config:RaftConfig.catch_up_entries
-    period of compaction by revision          5m  store.api.housekeeping:REVISION_MODE_INTERVAL_S
-    period of lease checkpoints               5m  store.lease.clock:CHECKPOINT_INTERVAL_S
-    period of lease expiry                   0.5  store.api.leases:EXPIRY_INTERVAL_S
-    longest lease                     9000000000  store.lease.table:MAX_TTL_S
-    lease of a lock's session                 1m  store.api.concurrency:DEFAULT_TTL_S
-    progress of a learner to be promoted     0.9  store.raft.requests:PROMOTION_READY
+    largest message of gRPC                  2Mi  balsa_store.api.grpc.call:MAX_MESSAGE_BYTES
+    fragment of a watch                   1536Ki  balsa_store.service.watch_session:FRAGMENT_BYTES
+    --grpc-keepalive-min-time                 5s  balsa_store.api.grpc.keepalive:MIN_TIME_S
+    time between pings without a call         2h  balsa_store.api.grpc.keepalive:IDLE_MIN_TIME_S
+    pings too many that are forgiven           2  balsa_store.api.grpc.keepalive:MAX_STRIKES
+    --grpc-keepalive-timeout                 20s  balsa_store.api.grpc.server:PONG_TIMEOUT_S
+    --bcrypt-cost                             10  balsa_store.auth.passwords:COST
+    --snapshot-count                       10000  balsa_store.raft.config:RaftConfig.snapshot_count
+    --snapshot-catchup-entries              5000  balsa_store.raft.config:RaftConfig.catch_up_entries
+    period of compaction by revision          5m  balsa_store.member.housekeeping:REVISION_MODE_INTERVAL_S
+    period of lease checkpoints               5m  balsa_store.lease.clock:CHECKPOINT_INTERVAL_S
+    period of lease expiry                   0.5  balsa_store.state.leases:EXPIRY_INTERVAL_S
+    longest lease                     9000000000  balsa_store.lease.table:MAX_TTL_S
+    lease of a lock's session                 1m  balsa_store.service.concurrency:DEFAULT_TTL_S
+    progress of a learner to be promoted     0.9  balsa_store.raft.core.requests:PROMOTION_READY
 """
 TABLES = {
     "kubelet": KUBELET,
     "containerd": CONTAINERD,
     "Linux": LINUX,
-    "kube-apiserver": APISERVER.replace(" .", " control_plane.apiserver."),
-    "CEL": CEL.replace(" .", " control_plane.cel."),
+    "kube-apiserver": APISERVER.replace(" .", " balsa_control_plane.apiserver."),
+    "CEL": CEL.replace(" .", " balsa_control_plane.cel."),
     "client-go": CLIENT_GO,
-    "kube-controller-manager": CONTROLLER_MANAGER.replace(" .", " control_plane.controllers."),
-    "kube-scheduler": SCHEDULER.replace(" .", " control_plane.scheduler."),
+    "kube-controller-manager": CONTROLLER_MANAGER.replace(" .", " balsa_control_plane.controllers."),
+    "kube-scheduler": SCHEDULER.replace(" .", " balsa_control_plane.scheduler."),
     "etcd": ETCD,
 }
 UNITS = {"": 1, "s": 1, "m": 60, "h": 3600, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
@@ -246,11 +246,13 @@ def test_the_defaults_are_those_of(program: str) -> None:
 PROMETHEUS = "0.005 0.01 0.025 0.05 0.1 0.25 0.5 1 2.5 5 10"
 DOUBLING = "0.001 0.002 0.004 0.008 0.016 0.032 0.064 0.128 0.256 0.512 1.024 2.048 4.096 8.192"
 BUCKETS = {
-    "node.agent.metrics:SECONDS": PROMETHEUS,
-    "store.api.calls:BOUNDS_S": PROMETHEUS,
-    "store.raft.measured:SYNC_BOUNDS_S": DOUBLING,
-    "store.raft.measured:ROUND_TRIP_BOUNDS_S": " ".join(str(2**each / 10_000) for each in range(16)),
-    "node.proxy.metrics:_SYNC_S": f"{DOUBLING} 16.384",
+    "balsa_node.agent.metrics:SECONDS": PROMETHEUS,
+    "balsa_store.api.calls:BOUNDS_S": PROMETHEUS,
+    "balsa_store.raft.network.measured:SYNC_BOUNDS_S": DOUBLING,
+    "balsa_store.raft.network.measured:ROUND_TRIP_BOUNDS_S": " ".join(
+        str(2**each / 10_000) for each in range(16)
+    ),
+    "balsa_node.proxy.metrics:_SYNC_S": f"{DOUBLING} 16.384",
 }
 
 

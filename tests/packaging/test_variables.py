@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.machines import autostart
+from balsa_launcher.machines import autostart
+from tests.support.layout import source_files
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster", "balsa_cluster")
 MAY_HOLD_SECRETS = (
     "HTTP_PROXY",
     "HTTPS_PROXY",
@@ -21,7 +21,7 @@ MAY_HOLD_SECRETS = (
     "ETCDCTL_ENDPOINTS",
     "ETCDCTL_USER",
     "ETCDCTL_PASSWORD",
-    # These two can hold the login of an existing etcd: tests/cluster/test_store_variables.py
+    # These two can hold the login of an existing etcd: tests/tools/test_store_variables.py
     "BALSA_ADDED_VARIABLES",
     "BALSA_DEFAULT_VARIABLES",
 )
@@ -38,21 +38,21 @@ no_proxy
 """
 # These files compute the names that they read.
 COMPUTED = {
-    "balsa_cluster/ambient.py": "it restores what it has set",
-    "balsa_cluster/pytest_plugin.py": "the mark of a sweep",
-    "balsa_cluster/pytest_session.py": "the mark of a sweep",
-    "balsa_cluster/pytest_store.py": "it removes etcdctl's",
-    "cluster/commands/chaos.py": "it only removes those of another store",
-    "cluster/commands/dashboard.py": "whether there is a display",
-    "cluster/commands/env.py": "it prints only the names",
-    "cluster/commands/image/build.py": "a build's arguments: tests/cluster/builder/test_builder.py",
-    "cluster/commands/store/connection.py": "etcdctl's certificates and user, which go only to the store",
-    "cluster/lifecycle/builds.py": "a build's secrets: tests/cluster/builder/test_builder.py",
-    "cluster/machines/autostart.py": "KEPT_VARIABLES, which a unit shows to everybody",
-    "cluster/supervisor/spawn.py": "it restores what it has set",
-    "node/images/web.py": "the proxies: tests/node/images/test_proxies.py",
-    "store/api/flags.py": "etcd's variables become flags, whose errors are masked",
-    "component_base/program/user_directories.py": "directories",
+    "kit/balsa_cluster/ambient.py": "it restores what it has set",
+    "kit/balsa_cluster/pytest_plugin.py": "the mark of a sweep",
+    "kit/balsa_cluster/pytest_session.py": "the mark of a sweep",
+    "kit/balsa_cluster/pytest_store.py": "it removes etcdctl's",
+    "tools/balsa_tools/commands/chaos.py": "it only removes those of another store",
+    "tools/balsa_tools/commands/dashboard.py": "whether there is a display",
+    "tools/balsa_tools/commands/env.py": "it prints only the names",
+    "tools/balsa_tools/commands/image/build.py": "a build's arguments: tests/tools/builder/test_builder.py",
+    "tools/balsa_tools/commands/store/connection.py": "etcdctl's certificates and user, which go only to the store",
+    "cluster/balsa_launcher/lifecycle/builds.py": "a build's secrets: tests/tools/builder/test_builder.py",
+    "cluster/balsa_launcher/machines/autostart.py": "KEPT_VARIABLES, which a unit shows to everybody",
+    "cluster/balsa_launcher/supervisor/spawn.py": "it restores what it has set",
+    "node/balsa_node/images/web.py": "the proxies: tests/node/images/test_proxies.py",
+    "store/balsa_store/member/flags.py": "etcd's variables become flags, whose errors are masked",
+    "component_base/balsa_base/program/user_directories.py": "directories",
 }
 _READ = re.compile(
     r"""(?:\benviron(?:ment)?(?:\.get\(|\.pop\(|\[)|\bgetenv\(|\benv\()\s*([\w.]+(?![\w."])|f?"[^"]*")"""
@@ -63,7 +63,7 @@ _CONSTANT = re.compile(r'^([A-Z_]+) = "(\w+)"', re.MULTILINE)
 
 def _reads() -> tuple[set[str], set[str]]:
     """Return the names that the source reads, and the files that read a name which is no constant."""
-    texts = {each: each.read_text() for package in PACKAGES for each in (ROOT / package).rglob("*.py")}
+    texts = {each: each.read_text() for each in source_files()}
     texts = {
         path: text
         for path, text in texts.items()

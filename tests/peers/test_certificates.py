@@ -13,8 +13,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification as library
 
-from certs import server_certificates, verification
-from certs.errors import Unreadable, Untrusted
+from balsa_certs import server_certificates, verification
+from balsa_certs.errors import Unreadable, Untrusted
 from tests.peers import go_programs
 from tests.peers.outbound import chains
 

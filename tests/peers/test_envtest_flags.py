@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 
-from cluster.envtest.apiserver_flags import TABLE
-from cluster.envtest.flags import translate
-from control_plane.apiserver.config import parser
+from balsa_control_plane.apiserver.config import parser
+from balsa_tools.envtest.apiserver_flags import TABLE
+from balsa_tools.envtest.flags import translate
 
 OWN = parser().flag_names()
 

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster.home import Home
-from cluster.state import spec_file
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from tests.conformance.client import ApiError, Client
 from tests.control_plane.apiserver.harness import stop
 from tests.e2e.conftest import Cluster
@@ -55,7 +55,7 @@ class Programs(Cluster):
         return self.running(f"kube-{part}", f"kube-{part}", *self.flags(part), *own.get(part, ()), *flags)
 
     def ours(self, part: str):
-        return self.running(part, sys.executable, "-m", "cluster.cli", part, *self.flags(part))
+        return self.running(part, sys.executable, "-m", "balsa_cluster", part, *self.flags(part))
 
     def etcd(self):
         pki = self.pki
@@ -177,7 +177,7 @@ def test_kube_apiserver_alone_serves_balsas_store_controllers_and_scheduler(home
         application = Application(client, is_bound)
         application.grow()
         cluster.balsa("down")
-        stack.enter_context(cluster.running("store", sys.executable, "-m", "cluster.cli", *store))
+        stack.enter_context(cluster.running("store", sys.executable, "-m", "balsa_cluster", *store))
         for program in (cluster.theirs("apiserver"), *map(cluster.ours, PARTS[1:])):
             stack.enter_context(program)
             wait_for_api(client)

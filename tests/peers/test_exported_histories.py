@@ -13,17 +13,17 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster.chaos.consistency import key_rules
-from cluster.chaos.consistency.compacting import Compaction
-from cluster.chaos.consistency.records import History
-from cluster.chaos.consistency.verify import verify
+from balsa_tools.chaos.consistency import key_rules
+from balsa_tools.chaos.consistency.compacting import Compaction
+from balsa_tools.chaos.consistency.records import History
+from balsa_tools.chaos.consistency.verify import verify
 from tests.chaos import defects
-from tests.cluster.chaos import consistency
-from tests.cluster.chaos.consistency.test_recording import recorded
 from tests.peers import go_programs
 from tests.store.members import in_process, running_cluster  # noqa: F401
 from tests.store.tls_files import tls as tls_files  # noqa: F401
 from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
+from tests.tools.chaos import consistency
+from tests.tools.chaos.consistency.test_recording import recorded
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("go") is None, reason="go is not installed"),

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from control_plane.api.support.gateway import TABLES
-from node.ingress.gateway import watching
+from balsa_control_plane.api.support.gateway import TABLES
+from balsa_node.ingress.gateway import watching
 from tests.control_plane.api.support_tables import differences
 
 FILE = os.environ.get("BALSA_GATEWAY_CRDS", "")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.kind import cases
+from tests.tools.kind import cases
 
 
 @pytest.fixture

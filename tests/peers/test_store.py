@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from certs import tls
+from balsa_certs import tls
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.preparation import make_certificates
 from tests.peers import go_programs

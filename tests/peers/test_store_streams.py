@@ -23,7 +23,7 @@ import pytest
 from aetcd.rpc import rpc_pb2 as pb
 from google.protobuf.text_format import MessageToString
 
-from component_base.encodings.protobuf import bytes_field, message_field, number_field
+from balsa_base.encodings.protobuf import bytes_field, message_field, number_field
 from tests.peers import go_programs
 from tests.peers.seeds import seeds
 from tests.store.api.grpc.peer import Peer, framed

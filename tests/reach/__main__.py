@@ -21,9 +21,9 @@ EXCEPTIONS = Path("tests/reach/exceptions.txt")
 
 
 def main(arguments: list[str]) -> int:
-    named = [each for each in arguments if Path(each).exists() and each.split("/")[0] in table.PACKAGES]
+    named = [each for each in arguments if Path(each).exists() and each.split("/")[0] in table.FOLDERS]
     for_pytest = [each for each in arguments if each not in named]
-    files = table.source_files(named or table.PACKAGES)
+    files = table.source_files(named or table.FOLDERS)
     has_tests = any(each.startswith("tests") for each in for_pytest)
     if has_tests and not named:
         sys.exit(__doc__)

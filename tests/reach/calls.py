@@ -20,7 +20,7 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import NamedTuple
 
-from tests.guards.table import PACKAGES
+from balsa_base.program.installation import PACKAGES
 
 RESULTS = "BALSA_TEST_REACH"  # the directory for what is recorded
 _FILE, _BUILTIN = "calls", "__called__"

@@ -21,16 +21,18 @@ def use():
     global kept
     kept = Open()
 """
-PROGRAM = "from tests.reach import calls; calls.begin_if_asked(); import node.files; node.files.use()"
+PROGRAM = (
+    "from tests.reach import calls; calls.begin_if_asked(); import balsa_node.files; balsa_node.files.use()"
+)
 
 
 def test_a_finalizer_still_runs_while_python_exits(tmp_path):
-    (tmp_path / "node").mkdir()
-    (tmp_path / "node/__init__.py").touch()
-    (tmp_path / "node/files.py").write_text(FINALIZER)
+    (tmp_path / "balsa_node").mkdir()
+    (tmp_path / "balsa_node/__init__.py").touch()
+    (tmp_path / "balsa_node/files.py").write_text(FINALIZER)
     environment = os.environ | {calls.RESULTS: str(tmp_path), "PYTHONPATH": str(Path(__file__).parents[2])}
     command = [sys.executable, "-c", PROGRAM]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=True)
     assert done.stderr == ""
     assert done.stdout == "closed"
-    assert "node/files.py:11" in calls.load(tmp_path).called
+    assert "balsa_node/files.py:11" in calls.load(tmp_path).called

@@ -104,7 +104,7 @@ def test_the_whole_gate_on_a_small_project(tmp_path):
     own = {f"tests/reach/{each.name}": each.read_text() for each in Path(__file__).parent.glob("*.py")}
     own["tests/guards/table.py"] = Path(table.__file__).read_text()
     own["tests/support/foreground.py"] = Path(foreground.__file__).read_text()
-    packages = {f"{each}/__init__.py": "" for each in (*table.PACKAGES, "tests")}
+    packages = {f"{each}/__init__.py": "" for each in (*table.FOLDERS, "tests")}
     for name, text in (own | packages | PROJECT).items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)

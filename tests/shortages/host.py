@@ -15,8 +15,9 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster.supervisor import process_table
+from balsa_launcher.supervisor import process_table
 from tests.support import ordinary_user
+from tests.support.layout import python_path
 from tests.support.waiting import stretched, until
 
 MOST_PROCESSES = 400
@@ -65,7 +66,11 @@ class Host:
         self.pids["pids.max"] = MOST_PROCESSES
         ranges = ordinary_user.with_ranges(directory)
         self.as_user = ordinary_user.becoming(directory)[len(ranges) :] if is_rootless else []
-        self._variables = {"BALSA_HOME": str(self.home), "BALSA_OFFLINE": "1", "PYTHONPATH": str(self.code)}
+        self._variables = {
+            "BALSA_HOME": str(self.home),
+            "BALSA_OFFLINE": "1",
+            "PYTHONPATH": python_path(self.code),
+        }
         self._variables["XDG_DATA_HOME"] = str(self.disk / "data")
         script = f'mount --make-rshared / && mount -t tmpfs -o {DISK} tmpfs "$0" && exec "$@"'
         namespaces = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -97,7 +102,7 @@ class Host:
         join = "".join(f"echo 0 > {shlex.quote(str(each.path))}/cgroup.procs; " for each in groups)
         variables = (f"{name}={value}" for name, value in self._variables.items())
         environment = ["env", "--unset=PYTHONUNBUFFERED", f"--chdir={self.code}", *variables]
-        program = [*(self.wrapper if is_up else ()), sys.executable, "-m", "cluster.cli", *words]
+        program = [*(self.wrapper if is_up else ()), sys.executable, "-m", "balsa_cluster", *words]
         return self.inside("sh", "-c", f'{join}exec "$@"', "sh", *self.as_user, *environment, *program)
 
     def start(self, *words: str) -> subprocess.Popen:
@@ -114,7 +119,7 @@ class Host:
 
     def pull(self) -> None:
         """Change the code, as `git pull` does, so that the next `balsa up` upgrades the cluster."""
-        text = (file := self.code / "cluster/errors.py").read_text()
+        text = (file := self.code / "cluster/balsa_launcher/errors.py").read_text()
         file.unlink()  # other hosts share it
         file.write_text(f"{text}# a later commit\n")
 

@@ -23,8 +23,8 @@ from tests.shortages.host import Host, finish
 from tests.shortages.load import RECOVERY_S, Load
 from tests.shortages.resources import RESOURCES
 from tests.support import privileges
+from tests.support.layout import FOLDERS
 from tests.support.ordinary_user import ROOT
-from tests.support.rootless_first import SOURCES
 from tests.support.waiting import until
 
 pytestmark = [
@@ -54,7 +54,7 @@ def cells(*kinds: str) -> pytest.MarkDecorator:
 def code():
     with tempfile.TemporaryDirectory(prefix="shortages-") as name:
         (directory := Path(name)).chmod(0o755)
-        for each in SOURCES:
+        for each in FOLDERS:
             compileall.compile_dir(ROOT / each, quiet=2)
             shutil.copytree(ROOT / each, directory / each)
         yield directory

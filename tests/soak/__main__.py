@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from balsa_cluster import Cluster
-from cluster.home import Home
+from balsa_launcher.home import Home
 from tests.node.images.registry import in_a_thread
 from tests.soak import levels, load, writer
 from tests.soak.levels import Sample

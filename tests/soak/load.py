@@ -10,10 +10,10 @@ import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from balsa_certs.ca import CertificateAuthority
 from balsa_cluster import Cluster, Namespace
-from certs.ca import CertificateAuthority
-from cluster.home import Home
-from cluster.state import pki, spec_file
+from balsa_launcher.home import Home
+from balsa_launcher.state import pki, spec_file
 from tests.node.images.build import Image, layer
 from tests.support import builders
 from tests.support.waiting import stretched, until

@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.store_access import REQUEST_TIMEOUT_S, StoreAccess
-from store.client import StoreClient
-from store.client.errors import StoreError
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import REQUEST_TIMEOUT_S, StoreAccess
+from balsa_store.client import StoreClient
+from balsa_store.client.errors import StoreError
 
 _PAUSE_S, _VALUE_BYTES = 0.05, 512  # about twice the QUIET_LOG_BYTES in a minute
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from store.client import StoreClient, StoreError
+from balsa_store.client import StoreClient, StoreError
 from tests.store import tls_files
 from tests.store.members import arguments, in_process  # noqa: F401
 from tests.store.tls_files import TlsFiles
@@ -90,13 +90,15 @@ class BalsaMember:
 
     async def start(self) -> None:
         if self.source is None and not self.pass_fds:
-            self.process = fork_server.AsyncProcess("store.api.main", [*self._argv, *self.flags], self.log)
+            self.process = fork_server.AsyncProcess(
+                "balsa_store.member.main", [*self._argv, *self.flags], self.log
+            )
             return
         with self.log.open("ab") as log:
             self.process = await asyncio.create_subprocess_exec(
                 sys.executable,
                 "-m",
-                "store.api",
+                "balsa_store.member",
                 *self._argv,
                 *self.flags,
                 stdout=log,

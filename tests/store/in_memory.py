@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 from msgspec.structs import astuple
 
-from store.client import StoreClient, StoreError, channel_codec
-from store.client import types as t
-from store.client.auth import Auth
-from store.client.errors import Unanswered
-from store.client.transport import Transport
-from store.lease.table import LeaseTable
-from store.mvcc import messages as kv
-from store.mvcc.store import MvccStore
+from balsa_store.client import StoreClient, StoreError, channel_codec
+from balsa_store.client import types as t
+from balsa_store.client.auth import Auth
+from balsa_store.client.errors import Unanswered
+from balsa_store.client.transport import Transport
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import messages as kv
+from balsa_store.mvcc.store import MvccStore
 
 
 class MemoryStore:

@@ -17,11 +17,11 @@ from typing import Any
 
 import pytest
 
-from component_base.program.process import FatalError, Lifecycle
-from store.api import flags, housekeeping, main
-from store.api.service import StoreService
-from store.client import StoreClient, StoreError
-from store.raft import RaftConfig, RaftNode
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_store.client import StoreClient, StoreError
+from balsa_store.member import flags, housekeeping, main
+from balsa_store.raft import RaftConfig, RaftNode
+from balsa_store.service.service import StoreService
 from tests.store.tls_files import TlsFiles
 from tests.support.ports import free_port
 from tests.support.virtual_time import now
@@ -32,9 +32,9 @@ SEGMENT_BYTES = 256 * 1024
 CHEAPER = {
     "os.fsync": lambda _: None,
     "os.fdatasync": lambda _: None,
-    "store.auth.passwords.COST": 4,
-    "store.api.main.server_context": cache(main.server_context),
-    "store.api.main.client_context": cache(main.client_context),
+    "balsa_store.auth.passwords.COST": 4,
+    "balsa_store.member.main.server_context": cache(main.server_context),
+    "balsa_store.member.main.client_context": cache(main.client_context),
 }
 
 client_context_of = cache(TlsFiles.client_context)
@@ -61,7 +61,7 @@ def isolated(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(main, "RaftNode", engine)
     monkeypatch.setattr(main, "StoreService", partial(StoreService, now=now))
     monkeypatch.setattr(housekeeping, "tend_collector", lambda _: asyncio.Event().wait())
-    monkeypatch.setattr("store.client.endpoints.random", Random(0))
+    monkeypatch.setattr("balsa_store.client.endpoints.random", Random(0))
     for name, cheap in CHEAPER.items():
         monkeypatch.setattr(name, cheap)
     handler = signal.getsignal(signal.SIGCONT)

@@ -18,14 +18,16 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from cluster.cluster_spec import ClusterSpec
-from cluster.home import Home
-from cluster.lifecycle import store_reset
-from cluster.lifecycle.progress import Progress
-from cluster.state import spec_file
-from cluster.supervisor import store_members
-from store.api import main, snapshot_file
-from store.raft import RaftError, record
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import store_reset
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import store_members
+from balsa_store.backup import snapshot_file
+from balsa_store.member import main
+from balsa_store.raft import RaftError
+from balsa_store.raft.storage import record
 from tests.store.members import Cluster, Member
 from tests.store.tls_files import TlsFiles
 from tests.support import mishaps

@@ -10,9 +10,9 @@ from typing import NoReturn
 
 import pytest
 
-from component_base.program import scratch
-from component_base.program.scratch import ScratchSpace
-from store.mvcc import cold
+from balsa_base.program import scratch
+from balsa_base.program.scratch import ScratchSpace
+from balsa_store.mvcc import cold
 
 LARGE_BYTES, FILE_BYTES = 8000, 16_000
 

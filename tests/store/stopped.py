@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from store.api import commands, etcd_restore
-from store.mvcc.messages import PutRequest
-from store.raft import RaftConfig
-from store.raft.disk import OsDisk
-from store.raft.entry import Group, pack_commands
-from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import open_storage
+from balsa_store.backup import etcd_restore
+from balsa_store.mvcc.messages import PutRequest
+from balsa_store.raft import RaftConfig
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.storage.directory import open_storage
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.entry import Group, pack_commands
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
+from balsa_store.state import commands
 
 _URLS = {"m1": ["https://127.0.0.1:1"], "m2": ["https://127.0.0.1:2"]}
 MEMBERS = Membership.initial(_URLS, "token")

@@ -1,6 +1,6 @@
 import pytest
 
-from store.alarms import explained
+from balsa_store.alarms import explained
 
 
 @pytest.mark.parametrize(

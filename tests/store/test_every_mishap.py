@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 
-from store.api import main, rejoin
-from store.raft import RaftConfig
-from store.raft.repair import exchange
+from balsa_store.member import main, rejoin
+from balsa_store.raft import RaftConfig
+from balsa_store.raft.repair import exchange
 from tests.store import members
 from tests.store.recovery import REPLACED, RUNS, STOPS, Trial
 from tests.support.virtual_time import patch_clocks

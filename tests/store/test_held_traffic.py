@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from store.client import StoreError
+from balsa_store.client import StoreError
 from tests.support.waiting import TIMEOUT_S, eventually
 
 from .conftest import TlsFiles, wait_ready

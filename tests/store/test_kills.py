@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from store.client import Event, OutcomeUnknown, StoreClient, StoreError, Unavailable, prefix_end
+from balsa_store.client import Event, OutcomeUnknown, StoreClient, StoreError, Unavailable, prefix_end
 from tests.support.waiting import eventually
 
 from .conftest import BalsaCluster, TlsFiles, balsa_cluster

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from store.client import StoreError
+from balsa_store.client import StoreError
 from tests.store.scratch_files import flip_bit, open_files
 
 from .conftest import TlsFiles, balsa_cluster, wait_ready

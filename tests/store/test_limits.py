@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.encodings import dictionary
-from component_base.transport import (
+from balsa_base.encodings import dictionary
+from balsa_base.transport import (
     data_protocol,
     http2_endpoint,
     http2_frames,
@@ -16,22 +16,18 @@ from component_base.transport import (
     http_syntax,
     tls_layer,
 )
-from store.api import (
-    channel,
-    cluster,
-    http1_parser,
-    service,
-    service_parts,
-    snapshot_file,
-    watch_session,
-)
-from store.api.grpc import call, connection, server
-from store.bbolt import pages, writer
-from store.client import channel_frames, transport
-from store.mvcc import snapshot as key_snapshot
-from store.mvcc.txn import MAX_TXN_OPS
-from store.raft import codec, config, disk, log, record, segment_file, snapshot, stretch
-from store.watch import stream
+from balsa_store.api.channel import connection as channel
+from balsa_store.api.grpc import call, connection, server
+from balsa_store.api.http import http1_parser
+from balsa_store.backup import snapshot_file
+from balsa_store.bbolt import pages, writer
+from balsa_store.client import channel_frames, transport
+from balsa_store.mvcc import snapshot as key_snapshot
+from balsa_store.mvcc.txn import MAX_TXN_OPS
+from balsa_store.raft import codec, config, stretch
+from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
+from balsa_store.service import cluster, service, service_parts, watch_session
+from balsa_store.watch import stream
 from tests.store.limits_page import figures, misfits
 
 RAFT = config.Limits()

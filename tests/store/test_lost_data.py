@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program.exits import EXIT_FORGOTTEN
-from store.api import recovery
-from store.client import StoreClient, StoreError
+from balsa_base.program.exits import EXIT_FORGOTTEN
+from balsa_store.backup import recovery
+from balsa_store.client import StoreClient, StoreError
 from tests.store.members import Cluster, Member, ready, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.support.ports import free_port

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program.exits import EXIT_REMOVED
-from store.client import OutcomeUnknown, StoreClient, StoreError
+from balsa_base.program.exits import EXIT_REMOVED
+from balsa_store.client import OutcomeUnknown, StoreClient, StoreError
 from tests.store.members import Member, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.support.ports import free_port

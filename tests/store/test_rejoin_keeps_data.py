@@ -4,10 +4,10 @@ import shutil
 
 import pytest
 
-from component_base.program.exits import EXIT_FORGOTTEN
-from component_base.program.process import FatalError
-from store.api import flags, rejoin
-from store.raft import Forgotten
+from balsa_base.program.exits import EXIT_FORGOTTEN
+from balsa_base.program.process import FatalError
+from balsa_store.member import flags, rejoin
+from balsa_store.raft import Forgotten
 from tests.store.members import Member, client_context_of, running_cluster
 from tests.support.ports import free_port
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.supervisor import restart_lock
+from balsa_launcher.supervisor import restart_lock
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.tls import client_context
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.tls import client_context
 
 
 @dataclass(frozen=True)

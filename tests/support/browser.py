@@ -17,7 +17,7 @@ from typing import Any
 
 import websocket
 
-from component_base.program.overload import Deadline
+from balsa_base.program.overload import Deadline
 from tests.support.waiting import stretched
 
 START_TIMEOUT_S = 60.0

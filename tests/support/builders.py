@@ -15,7 +15,7 @@ from __future__ import annotations
 from base64 import b64encode
 from typing import Any
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 
 _IN_METADATA = ("namespace", "uid", "labels", "annotations")
 

@@ -13,9 +13,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
-from cluster.chaos.linearizability import Operation, check
-from cluster.errors import ClusterError
-from store.client import StoreClient, StoreError
+from balsa_launcher.errors import ClusterError
+from balsa_store.client import StoreClient, StoreError
+from balsa_tools.chaos.linearizability import Operation, check
 from tests.support.client_load import Load, Watcher, Worker
 from tests.support.revision_hints import Change, give_hints
 

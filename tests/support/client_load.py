@@ -12,10 +12,10 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.chaos.linearizability import Compare, Do, Operation
-from store.client import Compare as C
-from store.client import Event, Op, OutcomeUnknown, StoreClient, StoreError
-from store.client.types import prefix_end
+from balsa_store.client import Compare as C
+from balsa_store.client import Event, Op, OutcomeUnknown, StoreClient, StoreError
+from balsa_store.client.types import prefix_end
+from balsa_tools.chaos.linearizability import Compare, Do, Operation
 from tests.support.operation_chooser import OperationChooser
 
 GROUPS = 6

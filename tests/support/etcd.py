@@ -11,7 +11,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.support.ports import free_port
 from tests.support.waiting import until
 

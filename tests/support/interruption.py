@@ -27,7 +27,10 @@ from typing import Any
 
 EVERY_STEP = "BALSA_TEST_EVERY_STEP"  # 1: all steps, 2: every second one, and so on
 MAX_REPEATS = 2  # of one step in a row; more of them leave nothing new
-ON_THEIR_OWN = ("cluster.supervisor.fork", "cluster.lifecycle.launch")  # fork what is no part of the command
+ON_THEIR_OWN = (
+    "balsa_launcher.supervisor.fork",
+    "balsa_launcher.lifecycle.launch",
+)  # fork what is no part of the command
 NO_STEPS = re.compile(  # reads, and Python's own files
     rf"'op': '(status|pending)'|^GET |/(list|status|range|health)\?? |__pycache__| {tempfile.gettempdir()}/\w+$"
 )
@@ -145,12 +148,13 @@ def _described(event: str, arguments: tuple[Any, ...]) -> str:
 
 def _main(where: str, note: str, *words: str) -> int:
     sys.path.insert(0, str(Path(__file__).parents[2]))
-    from cluster import cli, control
-    from cluster.supervisor import fork
+    from balsa_launcher import control
+    from balsa_launcher.supervisor import fork
+    from balsa_tools import cli
 
     fork.import_aiohttp()
-    from control_plane.client.client import Client
-    from store.client import StoreClient
+    from balsa_control_plane.client.client import Client
+    from balsa_store.client import StoreClient
 
     killer = _Killer(where, note)
     killer.wrap(control, "call")

@@ -15,7 +15,7 @@ from contextlib import suppress
 
 import pytest
 
-from node import linux
+from balsa_node import linux
 from tests.support import tiers
 
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 1

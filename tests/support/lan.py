@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from balsa_cluster.balsa import COMMAND
 from tests.support import leftovers, privileges
 from tests.support.kubectl import with_stretched_timeout
 from tests.support.waiting import stretched
@@ -100,7 +99,7 @@ class Host(Namespace):
         return output
 
     def balsa(self, *words: str, check: bool = True) -> str:
-        return self.run(sys.executable, "-P", str(COMMAND), *words, check=check)
+        return self.run(sys.executable, "-P", "-m", "balsa_cluster", *words, check=check)
 
     def kubectl(self, *words: str, check: bool = True, stdin: str = "") -> str:
         return self.run("kubectl", *map(with_stretched_timeout, words), check=check, stdin=stdin)

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program import logs
+from balsa_base.program import logs
 from tests.support import audit, isolation
 from tests.support.waiting import until
 

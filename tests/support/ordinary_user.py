@@ -12,7 +12,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from node import subordinate_ids
+from balsa_node import subordinate_ids
 from tests.support import privileges
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -20,7 +20,9 @@ USER = "nobody"
 USUAL_RANGES = ("400000:65536",)
 _MOUNT = 'for each in {files}; do touch $each && mount --bind "$0" $each || exit; done; exec "$@"'
 _COVER = 'mount -t tmpfs -o mode=755 none "$0" && exec "$@"'
-_TRIAL = "from node import subordinate_ids; raise SystemExit(subordinate_ids.enter_user_namespace() or 0)"
+_TRIAL = (
+    "from balsa_node import subordinate_ids; raise SystemExit(subordinate_ids.enter_user_namespace() or 0)"
+)
 
 
 def with_ranges(directory: Path, ranges: Sequence[str] = USUAL_RANGES) -> list[str]:

@@ -20,7 +20,8 @@ from pathlib import Path
 import pytest
 
 from tests.support import ordinary_user
-from tests.support.ordinary_user import ROOT, USER, USUAL_RANGES
+from tests.support.layout import python_path
+from tests.support.ordinary_user import USER, USUAL_RANGES
 from tests.support.waiting import stretched
 
 _KINDS = ("--mount", "--net", "--uts", "--ipc")
@@ -52,7 +53,13 @@ class Machine:
         return [
             *("nsenter", f"--target={self.pid}", *_KINDS, f"--pid=/proc/{self.pid}/ns/pid_for_children"),
             *("setpriv", f"--reuid={entry.pw_uid}", f"--regid={entry.pw_gid}", "--clear-groups"),
-            *("env", "-i", f"--chdir={self.home}", f"PATH={os.environ['PATH']}", f"PYTHONPATH={ROOT}"),
+            *(
+                "env",
+                "-i",
+                f"--chdir={self.home}",
+                f"PATH={os.environ['PATH']}",
+                f"PYTHONPATH={python_path()}",
+            ),
             *(f"HOME={self.home}", f"TMPDIR={self.home}", f"USER={entry.pw_name}", "BALSA_OFFLINE=1"),
             *(f"BALSA_HOME={self.home}/state", f"KUBECONFIG={self.home}/state/kubeconfig"),
             *map(str, words),
@@ -73,7 +80,7 @@ class Machine:
         return done.stdout.strip()
 
     def balsa(self, *words, check: bool = True) -> str:
-        return self.run(sys.executable, "-m", "cluster.cli", *words, check=check)
+        return self.run(sys.executable, "-m", "balsa_cluster", *words, check=check)
 
 
 @contextmanager

@@ -17,7 +17,7 @@ CONTAINER_VARIABLE = (
 NO_CHOWN = "files cannot be given to another user here"
 _OTHER_ID = 54321
 _TRY_NAMESPACES = """\
-from node import linux
+from balsa_node import linux
 linux.unshare(linux.CLONE_NEWNS | linux.CLONE_NEWNET)
 linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
 """

@@ -16,6 +16,7 @@ from functools import cache
 from pathlib import Path
 
 from tests.support import failures, foreground, isolation, ordinary_user, privileges
+from tests.support.layout import FOLDERS
 from tests.support.ordinary_user import ROOT
 
 # The files of tests/e2e that share one cluster stay with root: some need cgroups, and a second cluster takes time.
@@ -29,15 +30,6 @@ ROOTLESS = (
 )
 NEED_CGROUPS = ("tests/conformance/node/test_pod_resize.py",)
 PROGRAMS = ("kubectl", "helm", "curl", "etcd", "etcdctl")
-SOURCES = (
-    "balsa_cluster",
-    "component_base",
-    "certs",
-    "cluster",
-    "control_plane",
-    "node",
-    "store",
-)
 PYTEST = (sys.executable, "-m", "pytest", "--tier=e2e")
 USERS = ROOTLESS_USER, ROOT_USER = "rootless", "root"
 NO_TESTS = 5  # pytest's status
@@ -81,7 +73,7 @@ def _run_rootless(arguments: Sequence[str]) -> int:
 @cache
 def _obstacle() -> str:
     """Prepare the checkout for that user, and say what keeps it from running a cluster, if anything."""
-    for each in SOURCES:  # that user cannot keep what it compiles
+    for each in FOLDERS:  # that user cannot keep what it compiles
         compileall.compile_dir(ROOT / each, quiet=2)
     with tempfile.TemporaryDirectory(prefix="rootless-") as name:
         (directory := Path(name)).chmod(0o755)

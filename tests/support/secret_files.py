@@ -26,7 +26,7 @@ SECRET_CONTENT = re.compile(
     rb"""PRIVATE KEY-----|\b(client-key-data|token)["']?: *["']?\w|\xed\xda\x0c\xed"""
 )
 # Kubernetes, or the image, says which mode a pod's files have.
-FOR_PODS = ("node/agent/volumes/", "node/images/tree.py")
+FOR_PODS = ("node/balsa_node/agent/volumes/", "node/balsa_node/images/tree.py")
 _READ_BYTES = 64 * 1024
 
 _lstat = os.lstat  # tests replace that of `os`

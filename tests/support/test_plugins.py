@@ -117,7 +117,7 @@ def test_shared_again(shared):
 
 def test_a_timeout_stretches_with_the_load(run):
     suite = """
-from component_base.program import overload
+from balsa_base.program import overload
 def test_busy(monkeypatch):
     monkeypatch.setattr(overload, "slowdown", lambda: 1000)
     time.sleep(1.5)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from certs.files import PRIVATE_MODE, PUBLIC_MODE, write_atomic
+from balsa_certs.files import PRIVATE_MODE, PUBLIC_MODE, write_atomic
 from tests.support import secret_files
 
 KEY = b"-----BEGIN EC PRIVATE KEY-----\n"

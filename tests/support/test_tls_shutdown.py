@@ -7,7 +7,7 @@ import ssl
 
 import pytest
 
-from component_base.transport import tls_layer
+from balsa_base.transport import tls_layer
 
 
 @pytest.mark.parametrize("turns", range(6))

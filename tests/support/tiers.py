@@ -48,7 +48,7 @@ _MARK_OF_THE_FILE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.(e2e|integrat
 
 _NOT_FOR_QUICK = re.compile(
     r"^\S*\b(kubectl[.\d]*|etcd|etcdctl|containerd|runc|chromium|node|nginx|docker-registry|nft|helm) "
-    r"|-m store\.api |apiserver\.main import|tests\.support\.fork_server |-m cluster\.cli up"
+    r"|-m balsa_store\.member |apiserver\.main import|tests\.support\.fork_server |-m balsa_cluster up"
 )
 
 _started: list[str] = []  # command lines, since the running test began

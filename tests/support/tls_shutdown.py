@@ -12,7 +12,7 @@ from asyncio.sslproto import SSLProtocol, SSLProtocolState
 
 import pytest
 
-from component_base.transport.tls_layer import TlsLayer
+from balsa_base.transport.tls_layer import TlsLayer
 
 _last_step = asyncio.SelectorEventLoop.shutdown_default_executor
 _accept = BaseSelectorEventLoop._accept_connection2

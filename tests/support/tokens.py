@@ -2,7 +2,7 @@
 
 import jwt
 
-from certs.token_keys import pyjwt_key
+from balsa_certs.token_keys import pyjwt_key
 
 
 def sign(claims: dict | bytes, key, algorithm: str = "ES256", headers: dict | None = None) -> str:

@@ -12,10 +12,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.home import Home
+from balsa_launcher.home import Home
+from tests.support.layout import ROOT, python_path
 
-ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("component_base", "certs", "store", "control_plane", "node", "cluster")
+# Releases up to 0.8.0 have these modules under other names.
+_EARLIER_MODULES = {
+    "balsa_cluster": "cluster.cli",
+    "balsa_store.member": "store.api",
+    "balsa_control_plane.api.build": "control_plane.api.build",
+}
 
 
 @dataclass(frozen=True)
@@ -24,11 +29,14 @@ class Code:
 
     def program(self, module: str) -> list[str]:
         """The command that runs a module of this version, whichever version is installed."""
-        return ["env", f"--chdir={self.source}", f"PYTHONPATH={self.source}", sys.executable, "-m", module]
+        if not (self.source / "kit").exists():
+            module = _EARLIER_MODULES.get(module, module)
+        paths = python_path(self.source) if (self.source / "kit").exists() else self.source
+        return ["env", f"--chdir={self.source}", f"PYTHONPATH={paths}", sys.executable, "-m", module]
 
     def balsa(self, home: Home, *words: str) -> str:
         environment = {**os.environ, "BALSA_HOME": str(home.root)}
-        command = [*self.program("cluster.cli"), *words]
+        command = [*self.program("balsa_cluster"), *words]
         return subprocess.run(command, env=environment, check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def pids(self, home: Home) -> dict[str, int]:

@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from component_base.program import overload
+from balsa_base.program import overload
 
 EPOCH_S = 3600.0 * 300  # the product takes 0 for long ago
 PAST_THE_TIMER_S = 1e-6  # no rounding makes a timer early

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from component_base.program.overload import stretched
+from balsa_base.program.overload import stretched
 
 TIMEOUT_S = 30.0
 SHORTEST_PAUSE_S = 0.005

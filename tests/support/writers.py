@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from certs.kubeconfig import KubeConfig
+from balsa_certs.kubeconfig import KubeConfig
 
 PATH = "/api/v1/namespaces/default/configmaps"
 TIMEOUT_S, PAUSE_S = 20.0, 0.02

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from cluster.cluster_file import reader
-from cluster.errors import ClusterError
+from balsa_launcher.cluster_file import reader
+from balsa_launcher.errors import ClusterError
 
 
 def flags(tmp_path, patch: str | dict, *, on_node: bool = False) -> dict:

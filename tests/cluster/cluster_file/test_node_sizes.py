@@ -8,12 +8,12 @@ import jsonschema
 import pytest
 import yaml
 
-from cluster import settings
-from cluster.cluster_file import reader, schema
-from cluster.cluster_file.entries import BadFile
-from cluster.cluster_spec import ClusterSpec
-from cluster.lifecycle import node_sizes
-from node.agent import node_object
+from balsa_launcher import settings
+from balsa_launcher.cluster_file import reader, schema
+from balsa_launcher.cluster_file.entries import BadFile
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.lifecycle import node_sizes
+from balsa_node.agent import node_object
 
 
 def read(tmp_path, text):

@@ -11,13 +11,14 @@ import jsonschema
 import pytest
 import yaml
 
-from cluster import cli, settings
-from cluster.cluster_file import reader, schema
-from cluster.cluster_file.entries import BadFile
-from cluster.cluster_spec import NodeShape
-from cluster.commands import selection, start
-from cluster.lifecycle import declared
-from node.network import port_mappings
+from balsa_launcher import settings
+from balsa_launcher.cluster_file import reader, schema
+from balsa_launcher.cluster_file.entries import BadFile
+from balsa_launcher.cluster_spec import NodeShape
+from balsa_launcher.lifecycle import declared
+from balsa_node.network import port_mappings
+from balsa_tools import cli
+from balsa_tools.commands import selection, start
 
 DOCS = Path(__file__).parents[3] / "docs"
 EXAMPLE = re.search(r"```yaml\n(.*?)```", (DOCS / "guides/cluster-file.md").read_text(), re.DOTALL)[1]
@@ -133,7 +134,7 @@ def test_an_error_names_line_and_key(read, text, expected):
 )
 def test_a_bad_file_starts_nothing(tmp_path, monkeypatch, capsys, text, expected):
     monkeypatch.setenv("BALSA_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr("cluster.supervisor.network.ranges", lambda _: {})
+    monkeypatch.setattr("balsa_launcher.supervisor.network.ranges", lambda _: {})
     (tmp_path / "bad.yaml").write_text("kind: Pod")
     (tmp_path / "balsa.yaml").write_text(text)
     assert cli.main(["up", "-f", str(tmp_path / "balsa.yaml")]) == 1

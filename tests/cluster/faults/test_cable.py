@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.faults import cable, slow_cable
-from cluster.faults.kinds import Fault
-from cluster.home import Home
-from component_base.program.faults import Faults
+from balsa_base.program.faults import Faults
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.faults import cable, slow_cable
+from balsa_launcher.faults.kinds import Fault
+from balsa_launcher.home import Home
 
 
 class Links:

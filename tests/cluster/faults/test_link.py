@@ -9,12 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.faults import link, link_filter, link_rules
-from cluster.faults.kinds import Fault
-from cluster.home import Home
-from control_plane.client.gvr import PODS, SERVICES
-from node.network.namespaces import HolderClient
+from balsa_control_plane.client.gvr import PODS, SERVICES
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.faults import link, link_filter, link_rules
+from balsa_launcher.faults.kinds import Fault
+from balsa_launcher.home import Home
+from balsa_node.network.namespaces import HolderClient
 from tests.control_plane.fakeapi.server import FakeApi
 from tests.node.network.fake_netlink import networks  # noqa: F401
 from tests.node.network.fake_nftables import Packet

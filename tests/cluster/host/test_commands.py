@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.commands.doctor import fix
-from cluster.host.description import Host, Route
-from tests.cluster.commands.test_project import TINY
+from balsa_launcher.host.description import Host, Route
+from balsa_tools.commands.doctor import fix
 from tests.cluster.host.test_obstacles import LAUNCHER, PROFILE, UBUNTU, commands
 from tests.support import builders
+from tests.tools.commands.test_project import TINY
 
 UNDOING = [f"rm -f {LAUNCHER} {PROFILE}", "apparmor_parser --remove"]
 
@@ -31,7 +31,7 @@ def sudo(tmp_path, monkeypatch):
     (tmp_path / "sudo").write_text(script)
     (tmp_path / "sudo").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr("cluster.host.changes.os", type("Os", (), {"geteuid": lambda: 1000}))
+    monkeypatch.setattr("balsa_launcher.host.changes.os", type("Os", (), {"geteuid": lambda: 1000}))
     monkeypatch.setattr(fix, "_changes_file", lambda: tmp_path / "data" / "host-changes.json")
     monkeypatch.setattr(fix, "_left", lambda: "")
 

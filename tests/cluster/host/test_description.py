@@ -7,10 +7,10 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from cluster.host import description
-from node import subordinate_ids
-from node.network import fabric
-from node.network.fabric import Capabilities, Mode
+from balsa_launcher.host import description
+from balsa_node import subordinate_ids
+from balsa_node.network import fabric
+from balsa_node.network.fabric import Capabilities, Mode
 
 RESTRICTED = {fabric.APPARMOR_RESTRICTION: "1"}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.host import firewalls
+from balsa_launcher.host import firewalls
 
 
 @pytest.mark.parametrize(

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.cluster_spec import ClusterSpec
-from cluster.host import changes, needs, obstacles, overlaps
-from cluster.host.description import Host, Route
-from node.network.fabric import APPARMOR_RESTRICTION
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.host import changes, needs, obstacles, overlaps
+from balsa_launcher.host.description import Host, Route
+from balsa_node.network.fabric import APPARMOR_RESTRICTION
 from tests.support import builders
 
 UBUNTU = Host(

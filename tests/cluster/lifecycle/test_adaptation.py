@@ -8,14 +8,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.cluster_spec import ClusterSpec
-from cluster.commands import snapshot
-from cluster.errors import ClusterError
-from cluster.lifecycle import adaptation, readdress, store_move
-from cluster.state import intents
-from node import subordinate_ids
-from tests.cluster.commands.test_project import TINY
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle import adaptation, readdress, store_move
+from balsa_launcher.state import intents
+from balsa_node import subordinate_ids
+from balsa_tools.commands import snapshot
 from tests.store.in_memory import MemoryStore
+from tests.tools.commands.test_project import TINY
 
 SERVICE, NODE = "/registry/services/specs/default/web", "/registry/minions/node-1"
 

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli
-from cluster.cluster_spec import Bounds, ClusterSpec
-from cluster.components import plan
-from cluster.components.child import Child
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import changes, reconfigure
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.state import spec_file
-from cluster.supervisor.loop import Supervisor
+from balsa_launcher.cluster_spec import Bounds, ClusterSpec
+from balsa_launcher.components import plan
+from balsa_launcher.components.child import Child
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes, reconfigure
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor.loop import Supervisor
+from balsa_tools import cli
 
 FLAGS = {"apiserver": ["--event-ttl=2h", "--v=4"], "node": ["--v=5"]}
 

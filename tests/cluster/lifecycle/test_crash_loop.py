@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster.home import Home
-from cluster.lifecycle import crash_loop
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import crash_loop
 
 AT = "2026-01-01T00:00:00.000Z"
 DENIED = "PermissionError: [Errno 13] Permission denied: '/home/me/.cache'"

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.client import other_servers
-from cluster.cluster_spec import Identity
-from cluster.errors import Unavailable
-from cluster.state import intents, pki, roster, spec_file
-from cluster.state.roster import Roster
-from control_plane.api.machines import Server
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.client import other_servers
+from balsa_launcher.cluster_spec import Identity
+from balsa_launcher.errors import Unavailable
+from balsa_launcher.state import intents, pki, roster, spec_file
+from balsa_launcher.state.roster import Roster
 from tests.cluster.simulated.cluster import SMALL
 
 pytestmark = pytest.mark.costly
@@ -36,7 +36,7 @@ def test_the_node_runs_and_the_damage_is_named(sim, monkeypatch, status, outcome
     roster.write(sim.home, Roster(servers=SERVERS))
     spec_file.write(sim.home, replace(sim.spec, machine=Identity("m0", 0, "0")))
     monkeypatch.setattr(pki, "ensure", lambda *_: None)
-    monkeypatch.setattr("cluster.lifecycle.shared.check_ports", lambda _: None)
+    monkeypatch.setattr("balsa_launcher.lifecycle.shared.check_ports", lambda _: None)
     monkeypatch.setattr(other_servers, "ask", unanswered)
     monkeypatch.setattr(other_servers, "together", lambda work, items: [(it, work(it)) for it in items])
     at_port = sim.at_port

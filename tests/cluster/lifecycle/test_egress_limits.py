@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import settings
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import egress_limits
-from cluster.state import spec_file
-from node.network import fabric
+from balsa_launcher import settings
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import egress_limits
+from balsa_launcher.state import spec_file
+from balsa_node.network import fabric
 
 
 @pytest.mark.parametrize(

@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster.cluster_spec import ClusterSpec
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import changes, etcd
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
-from store.client import PermissionDenied, StoreClient, StoreError, Unavailable
-from store.client.errors import FutureRevision
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes, etcd
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_store.client import PermissionDenied, StoreClient, StoreError, Unavailable
+from balsa_store.client.errors import FutureRevision
 from tests.store.in_memory import MemoryStore, status
 
 SERVER = "http://127.0.0.1:1"

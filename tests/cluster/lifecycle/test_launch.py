@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
-from cluster.home import Home
-from cluster.lifecycle import launch
-from cluster.state import pod_rights
-from component_base.program import threads
+from balsa_base.program import threads
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import launch
+from balsa_launcher.state import pod_rights
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.lifecycle import manifests, objects
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle import manifests, objects
 
 CORE = {"resources": [{"kind": "ConfigMap", "name": "configmaps", "namespaced": True}]}
 

@@ -10,14 +10,14 @@ from typing import Any
 import orjson
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import node_removal, rollout
-from cluster.lifecycle.progress import Progress
-from cluster.state import spec_file
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object, name_of
-from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object, name_of
+from balsa_control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import node_removal, rollout
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import spec_file
 from tests.control_plane.fakeapi import FakeApi
 from tests.support import builders
 

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import health
-from cluster.commands.doctor import checks
-from cluster.lifecycle import store_move
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
-from cluster.supervisor import fork
-from store.client import StoreClient
-from store.client.errors import StoreError
+from balsa_launcher import health
+from balsa_launcher.lifecycle import store_move
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_launcher.supervisor import fork
+from balsa_store.client import StoreClient
+from balsa_store.client.errors import StoreError
+from balsa_tools.commands.doctor import checks
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.store.in_memory import MemoryStore, status
 from tests.support.tables import text

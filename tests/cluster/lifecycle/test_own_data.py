@@ -7,9 +7,9 @@ from itertools import product
 
 import pytest
 
-from cluster.home import Home
-from cluster.lifecycle import own_data, own_keys
-from cluster.state import spec_file
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import own_data, own_keys
+from balsa_launcher.state import spec_file
 from tests.store.in_memory import MemoryStore
 
 

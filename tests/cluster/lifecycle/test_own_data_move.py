@@ -8,14 +8,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster.lifecycle import own_data_move
-from cluster.lifecycle.own_data import OwnData
-from cluster.state import spec_file
-from store.auth.messages import AuthState, Permission, Role, User
-from store.client import InvalidArgument, LeaseNotFound, PermissionDenied, StoreClient, StoreError
-from store.lease.table import Lease, LeaseTable
-from store.mvcc.messages import PutRequest, RangeRequest, Record
-from store.mvcc.store import MvccStore
+from balsa_launcher.lifecycle import own_data_move
+from balsa_launcher.lifecycle.own_data import OwnData
+from balsa_launcher.state import spec_file
+from balsa_store.auth.messages import AuthState, Permission, Role, User
+from balsa_store.client import InvalidArgument, LeaseNotFound, PermissionDenied, StoreClient, StoreError
+from balsa_store.lease.table import Lease, LeaseTable
+from balsa_store.mvcc.messages import PutRequest, RangeRequest, Record
+from balsa_store.mvcc.store import MvccStore
 from tests.store.in_memory import MemoryStore, status
 
 URL, LEASE, NEW_LEASE = "http://127.0.0.1:1", 0x2A, 0x63

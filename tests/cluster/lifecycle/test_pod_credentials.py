@@ -8,17 +8,17 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from cluster import client, control
-from cluster.cluster_spec import NetworkMode
-from cluster.components.store_for_pods import USER
-from cluster.errors import ClusterError
-from cluster.lifecycle import pod_credentials
-from cluster.lifecycle.pod_credentials import MOUNT_PATH, NAME
-from cluster.state import pki, spec_file
-from cluster.store_access import StoreAccess
-from node.dns.names import HOST_NAME
-from store.auth.messages import Permission
-from store.client import StoreError
+from balsa_launcher import client, control
+from balsa_launcher.cluster_spec import NetworkMode
+from balsa_launcher.components.store_for_pods import USER
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle import pod_credentials
+from balsa_launcher.lifecycle.pod_credentials import MOUNT_PATH, NAME
+from balsa_launcher.state import pki, spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_node.dns.names import HOST_NAME
+from balsa_store.auth.messages import Permission
+from balsa_store.client import StoreError
 from tests.cluster.simulated.servers import gvr
 from tests.control_plane.fakeapi.server import FakeApi
 from tests.store.members import isolated, running_cluster

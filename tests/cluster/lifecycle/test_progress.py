@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from cluster.lifecycle.progress import Progress, error_line
+from balsa_launcher.lifecycle.progress import Progress, error_line
 from tests.support.tables import text
 
 

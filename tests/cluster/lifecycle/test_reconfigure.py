@@ -5,15 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import health
-from cluster.components import apiserver
-from cluster.errors import ClusterError
-from cluster.health import store_refusal
-from cluster.lifecycle import declared, reconfigure
-from cluster.state import intents
-from cluster.supervisor import record
-from component_base.program import overload
-from control_plane.api import coredns
+from balsa_base.program import overload
+from balsa_control_plane.api import coredns
+from balsa_launcher import health
+from balsa_launcher.components import apiserver
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.health import store_refusal
+from balsa_launcher.lifecycle import declared, reconfigure
+from balsa_launcher.state import intents
+from balsa_launcher.supervisor import record
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.support.tables import text

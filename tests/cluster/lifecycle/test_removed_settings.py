@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster import settings
-from cluster.cluster_file import reader
-from cluster.errors import StateDamaged, StateNewer
-from cluster.home import Home
-from cluster.lifecycle import changes, removed_settings
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.state import project, spec_file
+from balsa_launcher import settings
+from balsa_launcher.cluster_file import reader
+from balsa_launcher.errors import StateDamaged, StateNewer
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes, removed_settings
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.state import project, spec_file
 
 FORMAT_1 = '{"format":1,"files":{"../balsa.yaml":["egress","apiserver=--event-ttl"]}}'
 OIDC = "--oidc-issuer-url=https://id.test, --oidc-client-id=a"

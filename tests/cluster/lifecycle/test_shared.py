@@ -11,20 +11,20 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from cluster import health
-from cluster.client import ClusterClient, other_servers
-from cluster.cluster_spec import Identity
-from cluster.errors import ClusterError, NotRunning, Unavailable
-from cluster.home import Home
-from cluster.lifecycle import settings_trial, shared
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.lifecycle.progress import Progress
-from cluster.lifecycle.settings_trial import Commit, Fate, Offer, Participant, State, Undo, Verdict
-from cluster.state import pki, ports, roster, shared_settings, spec_file, trial
-from cluster.state.intents import Trial
-from cluster.state.roster import Roster
-from cluster.supervisor import process_table
-from control_plane.api.machines import Server
+from balsa_control_plane.api.machines import Server
+from balsa_launcher import health
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.cluster_spec import Identity
+from balsa_launcher.errors import ClusterError, NotRunning, Unavailable
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import settings_trial, shared
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.lifecycle.settings_trial import Commit, Fate, Offer, Participant, State, Undo, Verdict
+from balsa_launcher.state import pki, ports, roster, shared_settings, spec_file, trial
+from balsa_launcher.state.intents import Trial
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.supervisor import process_table
 from tests.support.tables import outcome
 
 SERVERS = Roster(servers=(Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b")))

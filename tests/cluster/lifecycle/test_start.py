@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster import stop
-from cluster.commands import up as up_command
-from cluster.home import Home
-from cluster.lifecycle.progress import Progress, error_line
-from node import linux
+from balsa_launcher import stop
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle.progress import Progress, error_line
+from balsa_node import linux
+from balsa_tools.commands import up as up_command
 from tests.support import leftovers
 from tests.support.waiting import stretched
 
@@ -42,7 +42,7 @@ class Balsa:
         self, *words: str, stdout: int = subprocess.PIPE, stderr: int = subprocess.PIPE
     ) -> subprocess.Popen[str]:
         return subprocess.Popen(
-            [sys.executable, "-m", "cluster.cli", *words],
+            [sys.executable, "-m", "balsa_cluster", *words],
             env={**os.environ, "BALSA_HOME": str(self.home)},
             stdin=subprocess.DEVNULL,
             stdout=stdout,

@@ -10,18 +10,18 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from cluster import stop
-from cluster.cluster_spec import Identity
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import etcd, own_data, store_move, store_reset
-from cluster.lifecycle.progress import Progress
-from cluster.state import pki, spec_file
-from cluster.store_access import StoreAccess
-from cluster.supervisor import fork, store_members
-from store.api import snapshot_command
-from store.auth.messages import AuthState
-from store.mvcc.messages import Record
+from balsa_launcher import stop
+from balsa_launcher.cluster_spec import Identity
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import etcd, own_data, store_move, store_reset
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import pki, spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_launcher.supervisor import fork, store_members
+from balsa_store.auth.messages import AuthState
+from balsa_store.cli import snapshot_command
+from balsa_store.mvcc.messages import Record
 from tests.store.in_memory import MemoryStore
 
 ETCD = "http://127.0.0.1:1"

@@ -7,11 +7,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from cluster.lifecycle import store_repair, store_size
-from cluster.lifecycle.progress import Progress
-from cluster.supervisor import rolling
-from tests.cluster.commands.test_dead_ends import LIST, listed, remove
+from balsa_launcher.lifecycle import store_repair, store_size
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.supervisor import rolling
 from tests.cluster.simulated.cluster import names_in
+from tests.tools.commands.test_dead_ends import LIST, listed, remove
 
 
 @pytest.fixture

@@ -7,14 +7,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster import stop
-from cluster.home import Home
-from cluster.lifecycle import own_data, store_reset
-from cluster.lifecycle.progress import Progress
-from cluster.state import spec_file
-from cluster.supervisor import store_members
-from store.api import recovery, snapshot_command
-from store.raft.membership import Membership
+from balsa_launcher import stop
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import own_data, store_reset
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import store_members
+from balsa_store.backup import recovery
+from balsa_store.cli import snapshot_command
+from balsa_store.raft.membership import Membership
 
 pytestmark = pytest.mark.costly
 

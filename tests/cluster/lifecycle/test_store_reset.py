@@ -5,21 +5,23 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import store_reset
-from cluster.lifecycle.membership import peer_urls
-from cluster.lifecycle.progress import Progress
-from cluster.lifecycle.store_reset import REVISION_BUMP
-from cluster.state import spec_file
-from cluster.supervisor import store_members
-from store.api import etcd_restore, recovery, snapshot_command
-from store.raft import RaftConfig, origin
-from store.raft.disk import OsDisk
-from store.raft.entry import pack_change
-from store.raft.interface import Member
-from store.raft.membership import Change, Membership, Operation
-from store.raft.storage import open_storage
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import store_reset
+from balsa_launcher.lifecycle.membership import peer_urls
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.lifecycle.store_reset import REVISION_BUMP
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import store_members
+from balsa_store.backup import etcd_restore, recovery
+from balsa_store.cli import snapshot_command
+from balsa_store.raft import RaftConfig
+from balsa_store.raft.interface import Member
+from balsa_store.raft.membership import Change, Membership, Operation
+from balsa_store.raft.storage import origin
+from balsa_store.raft.storage.directory import open_storage
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.entry import pack_change
 from tests.store.stopped import put, write_log
 
 

@@ -10,13 +10,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster import client, control
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import rollout, store_size
-from cluster.lifecycle.progress import Progress
-from cluster.state import intents, pki, ports, spec_file
-from store.api import recovery
+from balsa_launcher import client, control
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import rollout, store_size
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import intents, pki, ports, spec_file
+from balsa_store.backup import recovery
 
 
 class Store:

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import AlreadyRunning, StateDamaged
-from cluster.home import Home
-from cluster.lifecycle import store_size, unfinished
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.lifecycle.progress import Progress
-from cluster.state import intents, spec_file
+from balsa_launcher.errors import AlreadyRunning, StateDamaged
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import store_size, unfinished
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import intents, spec_file
 from tests.cluster.state.test_layout import stopped_cluster
 
 QUIET = Progress(io.StringIO(), 0.0)

@@ -20,29 +20,39 @@ import msgspec
 import orjson
 import pytest
 
-from certs import tls
-from certs.kubeconfig import KubeConfig
-from cluster import cli, client, health, stop
-from cluster.cluster_spec import MACHINE_AGENT, SHARED_MEMBER, STORE_CLIENTS, ClusterSpec, member_name
-from cluster.commands import hints
-from cluster.home import Home
-from cluster.lifecycle import shared, up
-from cluster.lifecycle.progress import Progress
-from cluster.machines import discovery, join, keys, member, recovery, servers, steps, voters
-from cluster.machines.plan import Act, Step
-from cluster.state import git, kubeconfigs, pki, ports, roster, shared_settings, spec_file, store_record
-from cluster.state.roster import Roster
-from cluster.supervisor import network, restart_lock, rolling, scope
-from control_plane.api import machines
-from control_plane.client.gvr import NODES
-from node.machine import enrolment
-from node.machine.membership import Membership
-from node.network.overlay import probe
-from store.api import snapshot_command
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.client import MemberInfo, StoreClient, StoreError
-from store.raft import membership
+from balsa_certs import tls
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines
+from balsa_control_plane.client.gvr import NODES
+from balsa_launcher import client, health, stop
+from balsa_launcher.cluster_spec import MACHINE_AGENT, SHARED_MEMBER, STORE_CLIENTS, ClusterSpec, member_name
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import shared, up
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import discovery, join, keys, member, recovery, servers, steps, voters
+from balsa_launcher.machines.plan import Act, Step
+from balsa_launcher.state import (
+    git,
+    kubeconfigs,
+    pki,
+    ports,
+    roster,
+    shared_settings,
+    spec_file,
+    store_record,
+)
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.supervisor import network, restart_lock, rolling, scope
+from balsa_node.machine import enrolment
+from balsa_node.machine.membership import Membership
+from balsa_node.network.overlay import probe
+from balsa_store.cli import snapshot_command
+from balsa_store.client import MemberInfo, StoreClient, StoreError
+from balsa_store.raft import membership
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
+from balsa_tools import cli
+from balsa_tools.commands import hints
 from tests.cluster.simulated import shortcuts
 from tests.control_plane.fakeapi.server import FakeApi
 from tests.store.in_memory import MemoryStore

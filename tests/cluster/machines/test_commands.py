@@ -10,14 +10,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from cluster.machines import autostart, discovery, join
-from cluster.state import intents, joined
-from cluster.supervisor import scope
-from node.machine import membership
-from node.machine.enrolment import Denied
-from node.network.overlay import probe
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.machines import autostart, discovery, join
+from balsa_launcher.state import intents, joined
+from balsa_launcher.supervisor import scope
+from balsa_node.machine import membership
+from balsa_node.machine.enrolment import Denied
+from balsa_node.network.overlay import probe
 from tests.cluster.simulated.cluster import names_in
 from tests.cluster.simulated.servers import gvr
 from tests.support.tables import text
@@ -212,7 +212,7 @@ def test_a_join_that_fails_is_undone(sim, first, monkeypatch):
     messages.append(failure(sim))
     sim.processes.crashing.clear()
     sim.processes.never_ready.add("node")
-    monkeypatch.setattr("cluster.machines.member.POLL_S", 1)
+    monkeypatch.setattr("balsa_launcher.machines.member.POLL_S", 1)
     messages.append(failure(sim))
     monkeypatch.setattr(join, "Probe", taken)
     messages.append(failure(sim))

@@ -11,10 +11,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from certs import ca
-from cluster.errors import ClusterError
-from cluster.machines import discovery
-from control_plane.api import version
+from balsa_certs import ca
+from balsa_control_plane.api import version
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.machines import discovery
 from tests.cluster.machines.test_joining import cluster_info
 from tests.support.tables import outcome
 

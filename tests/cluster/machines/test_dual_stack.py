@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.client import ClusterClient
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import reconfigure
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.state import spec_file
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import reconfigure
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.state import spec_file
 
 
 def wanted(tmp_path, monkeypatch, answer, has_listened=True):

@@ -11,17 +11,17 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from certs.errors import CertsError
-from cluster.client import ClusterClient, other_servers
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.errors import ClocksDiffer, ClusterError, Unavailable
-from cluster.home import Home
-from cluster.machines import facts
-from cluster.machines.plan import Facts, Standing
-from cluster.state import store_record
-from cluster.state.roster import Roster
-from control_plane.api.machines import Server
-from store.client import MemberInfo
+from balsa_certs.errors import CertsError
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.errors import ClocksDiffer, ClusterError, Unavailable
+from balsa_launcher.home import Home
+from balsa_launcher.machines import facts
+from balsa_launcher.machines.plan import Facts, Standing
+from balsa_launcher.state import store_record
+from balsa_launcher.state.roster import Roster
+from balsa_store.client import MemberInfo
 
 M0, M1, M2 = (Server(f"m{each}", f"192.0.2.{each + 1}", each, f"uid{each}") for each in range(3))
 TWO = Roster(servers=(M0, M1))

@@ -10,22 +10,22 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
-from cluster import control
-from cluster.client import ClusterClient, other_servers
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import store_size
-from cluster.machines import rivals, server_agent, voters
-from cluster.machines.rivals import Rivals
-from cluster.machines.server_agent import ServerAgent
-from cluster.state import roster, shared_settings, spec_file, store_record
-from cluster.state.intents import Trial
-from cluster.state.roster import Roster
-from cluster.state.store_record import Record
-from cluster.supervisor import network
-from control_plane.api.machines import Server
-from node.network.fabric import Mode
-from store.client import MemberInfo, StoreError
+from balsa_control_plane.api.machines import Server
+from balsa_launcher import control
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import store_size
+from balsa_launcher.machines import rivals, server_agent, voters
+from balsa_launcher.machines.rivals import Rivals
+from balsa_launcher.machines.server_agent import ServerAgent
+from balsa_launcher.state import roster, shared_settings, spec_file, store_record
+from balsa_launcher.state.intents import Trial
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.state.store_record import Record
+from balsa_launcher.supervisor import network
+from balsa_node.network.fabric import Mode
+from balsa_store.client import MemberInfo, StoreError
 from tests.cluster.lifecycle.test_shared import SERVERS, home
 from tests.support.tables import Clock
 

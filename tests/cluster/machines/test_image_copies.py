@@ -13,15 +13,15 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from cluster.home import Home
-from cluster.machines import image_copies
-from cluster.machines.image_copies import ImageCopies
-from control_plane.api.machines import Server
-from node.images import archive
-from node.images.client import PullClient
-from node.images.errors import ImagesError
-from node.images.reference import normalise
-from node.images.store import Store
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.home import Home
+from balsa_launcher.machines import image_copies
+from balsa_launcher.machines.image_copies import ImageCopies
+from balsa_node.images import archive
+from balsa_node.images.client import PullClient
+from balsa_node.images.errors import ImagesError
+from balsa_node.images.reference import normalise
+from balsa_node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
 from tests.support.waiting import eventually

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 from cryptography import x509
 
-from certs.kubeconfig import KubeConfig
-from cluster.cluster_spec import ClusterSpec
-from cluster.home import Home
-from cluster.machines import invitation
-from component_base.encodings import yaml_text
+from balsa_base.encodings import yaml_text
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.home import Home
+from balsa_launcher.machines import invitation
 from tests.cluster.simulated.cluster import SMALL
 from tests.support.tables import text
 

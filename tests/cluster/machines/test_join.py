@@ -11,19 +11,19 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from cluster import stop
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle.progress import Progress
-from cluster.machines import discovery, join, member
-from cluster.state import intents, joined
-from control_plane.api import machines, meta
-from control_plane.client.gvr import NODES
-from node.machine import membership
-from node.network import fabric
-from node.network.overlay import probe
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines, meta
+from balsa_control_plane.client.gvr import NODES
+from balsa_launcher import stop
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import discovery, join, member
+from balsa_launcher.state import intents, joined
+from balsa_node.machine import membership
+from balsa_node.network import fabric
+from balsa_node.network.overlay import probe
 from tests.cluster.machines.site import MEMBERSHIP
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.builders import node

@@ -12,18 +12,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from certs import ca
-from certs.kubeconfig import KubeConfig
-from cluster import cli
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import flag_check
-from cluster.lifecycle.progress import Progress
-from cluster.machines import autostart, discovery, join
-from cluster.state import joined
-from cluster.supervisor import scope
-from component_base.encodings import yaml_text
-from control_plane.controllers.bootstrap_tokens import signature
+from balsa_base.encodings import yaml_text
+from balsa_certs import ca
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.controllers.bootstrap_tokens import signature
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import flag_check
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import autostart, discovery, join
+from balsa_launcher.state import joined
+from balsa_launcher.supervisor import scope
+from balsa_tools import cli
 
 
 @pytest.mark.parametrize(

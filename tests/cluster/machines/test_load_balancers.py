@@ -11,17 +11,17 @@ from unittest import mock
 
 import pytest
 
-from cluster.client import other_servers
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import changes, up
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.machines import load_balancers
-from cluster.machines.load_balancers import StandIn
-from control_plane.api.load_balancers import elsewhere, ingress
-from control_plane.api.machines import Server
-from control_plane.client.gvr import LEASES, SERVICES
+from balsa_control_plane.api.load_balancers import elsewhere, ingress
+from balsa_control_plane.api.machines import Server
+from balsa_control_plane.client.gvr import LEASES, SERVICES
+from balsa_launcher.client import other_servers
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes, up
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.machines import load_balancers
+from balsa_launcher.machines.load_balancers import StandIn
 from tests.cluster.machines.test_server_agent import running
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.builders import service

@@ -8,13 +8,13 @@ from dataclasses import replace
 import orjson
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster import client
-from cluster.home import Home
-from cluster.lifecycle import crash_loop
-from cluster.lifecycle.progress import Progress
-from cluster.machines import member
-from cluster.state import intents, joined
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher import client
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import crash_loop
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import member
+from balsa_launcher.state import intents, joined
 from tests.cluster.machines.site import MEMBERSHIP
 from tests.support.builders import condition, node
 

@@ -10,23 +10,23 @@ from types import SimpleNamespace
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from cluster import control, health, settings, stop
-from cluster.client import ClusterClient
-from cluster.errors import ClusterError
-from cluster.health import machine_status
-from cluster.lifecycle import shared, up
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.lifecycle.progress import Progress
-from cluster.machines import member, plan, recovery, servers, voters
-from cluster.machines.plan import Act
-from cluster.role import Role
-from cluster.state import intents, joined, layout, roster, spec_file, store_record
-from cluster.state.roster import Roster
-from control_plane.api import machines, meta
-from control_plane.client.gvr import LEASES, NODES
-from node.machine import enrolment
-from store.api import recovery as offline
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api import machines, meta
+from balsa_control_plane.client.gvr import LEASES, NODES
+from balsa_launcher import control, health, settings, stop
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.health import machine_status
+from balsa_launcher.lifecycle import shared, up
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import member, plan, recovery, servers, voters
+from balsa_launcher.machines.plan import Act
+from balsa_launcher.role import Role
+from balsa_launcher.state import intents, joined, layout, roster, spec_file, store_record
+from balsa_launcher.state.roster import Roster
+from balsa_node.machine import enrolment
+from balsa_store.backup import recovery as offline
 from tests.cluster.machines.site import Killed
 
 pytestmark = pytest.mark.costly

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.cluster_spec import member_name
-from cluster.machines import plan
-from cluster.machines.plan import Facts, Invitation, Plan, Refusal, Standing, Suspicion
-from cluster.state.roster import Roster
-from control_plane.api.machines import MOST_SERVERS, Server
-from store.client import MemberInfo
+from balsa_control_plane.api.machines import MOST_SERVERS, Server
+from balsa_launcher.cluster_spec import member_name
+from balsa_launcher.machines import plan
+from balsa_launcher.machines.plan import Facts, Invitation, Plan, Refusal, Standing, Suspicion
+from balsa_launcher.state.roster import Roster
+from balsa_store.client import MemberInfo
 
 SERVERS = [Server(f"m{number}", f"192.0.2.{number + 1}", number, f"uid{number}") for number in range(8)]
 M0, M1, M2 = SERVERS[:3]

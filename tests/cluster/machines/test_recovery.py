@@ -8,14 +8,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.lifecycle.progress import Progress
-from cluster.machines import recovery, steps
-from cluster.machines.plan import Act, Step
-from cluster.state import roster, spec_file
-from store.api import recovery as stopped_member
-from store.mvcc.messages import RangeRequest
-from store.raft.errors import StorageError
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import recovery, steps
+from balsa_launcher.machines.plan import Act, Step
+from balsa_launcher.state import roster, spec_file
+from balsa_store.backup import recovery as stopped_member
+from balsa_store.mvcc.messages import RangeRequest
+from balsa_store.raft.errors import StorageError
 from tests.cluster.lifecycle.test_shared import SERVERS, home
 from tests.store.stopped import put, write_log
 

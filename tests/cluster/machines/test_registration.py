@@ -9,19 +9,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster import client, control
-from cluster.client import other_servers
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.machines import registration, servers
-from cluster.machines.registration import Registration
-from cluster.state import joined, store_record
-from cluster.state.roster import Roster
-from control_plane.api import machines, meta
-from control_plane.client.gvr import NODES, SECRETS
-from store.client.types import KeyValue
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines, meta
+from balsa_control_plane.client.gvr import NODES, SECRETS
+from balsa_launcher import client, control
+from balsa_launcher.client import other_servers
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.machines import registration, servers
+from balsa_launcher.machines.registration import Registration
+from balsa_launcher.state import joined, store_record
+from balsa_launcher.state.roster import Roster
+from balsa_store.client.types import KeyValue
 from tests.cluster.machines.site import MEMBERSHIP
 from tests.cluster.machines.test_plan import M0, M1, M2
 from tests.control_plane.fakeapi import FakeApi

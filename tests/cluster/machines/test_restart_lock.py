@@ -13,21 +13,21 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster.client import ClusterClient, other_servers
-from cluster.cluster_spec import SHARED_MEMBER, Identity
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.store_access import StoreAccess
-from cluster.supervisor import restart_lock
-from control_plane.api.machines import Server
-from store.client import StoreClient
-from store.client.errors import Unavailable
-from store.client.types import LeaseGrantResponse
-from store.client.watch import Watch
-from store.lease.table import LeaseTable
-from store.mvcc import messages as kv
-from store.mvcc.store import MvccStore
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.cluster_spec import SHARED_MEMBER, Identity
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
+from balsa_launcher.supervisor import restart_lock
+from balsa_store.client import StoreClient
+from balsa_store.client.errors import Unavailable
+from balsa_store.client.types import LeaseGrantResponse
+from balsa_store.client.watch import Watch
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import messages as kv
+from balsa_store.mvcc.store import MvccStore
 from tests.store.in_memory import MemoryStore
 
 KEY = restart_lock.KEY.decode()

@@ -13,33 +13,33 @@ import aiohttp
 import msgspec
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster import control
-from cluster.client import ClusterClient, store_context
-from cluster.commands import status
-from cluster.errors import ClusterError
-from cluster.health import machine_status
-from cluster.health.machine_status import UP, Machine
-from cluster.lifecycle import store_size
-from cluster.machines import agent, authors, plan, server_agent, server_api
-from cluster.machines.image_copies import ImageCopies
-from cluster.machines.plan import Refusal
-from cluster.machines.registration import Registration
-from cluster.machines.rivals import Rivals
-from cluster.machines.server_agent import ServerAgent
-from cluster.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
-from cluster.state.roster import Roster
-from cluster.state.store_record import Record
-from cluster.store_access import StoreAccess
-from cluster.supervisor import rolling
-from cluster.why import machines as why
-from component_base.program.process import FatalError
-from control_plane.api import machines
-from control_plane.api.machines import Server
-from control_plane.client.gvr import NODES, SECRETS
-from store.client import StoreClient, StoreError
-from store.client.types import Event, KeyValue, WatchResponse
-from store.mvcc import messages as kv
+from balsa_base.program.process import FatalError
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines
+from balsa_control_plane.api.machines import Server
+from balsa_control_plane.client.gvr import NODES, SECRETS
+from balsa_launcher import control
+from balsa_launcher.client import ClusterClient, store_context
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.health import machine_status
+from balsa_launcher.health.machine_status import UP, Machine
+from balsa_launcher.lifecycle import store_size
+from balsa_launcher.machines import agent, authors, plan, server_agent, server_api
+from balsa_launcher.machines.image_copies import ImageCopies
+from balsa_launcher.machines.plan import Refusal
+from balsa_launcher.machines.registration import Registration
+from balsa_launcher.machines.rivals import Rivals
+from balsa_launcher.machines.server_agent import ServerAgent
+from balsa_launcher.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.state.store_record import Record
+from balsa_launcher.store_access import StoreAccess
+from balsa_launcher.supervisor import rolling
+from balsa_store.client import StoreClient, StoreError
+from balsa_store.client.types import Event, KeyValue, WatchResponse
+from balsa_store.mvcc import messages as kv
+from balsa_tools.commands import status
+from balsa_tools.why import machines as why
 from tests.cluster.machines.test_servers import FIXTURES, SERVERS, machine
 from tests.support.waiting import eventually
 
@@ -262,7 +262,7 @@ async def test_a_machine_that_runs_gets_its_node_back_with_its_role(site, two, r
 async def test_a_look_at_the_nodes_that_fails_is_logged_once_and_repeated(
     site, two, start, caplog, monkeypatch
 ):
-    monkeypatch.setattr("cluster.machines.registration.INTERVAL_S", 0.001)
+    monkeypatch.setattr("balsa_launcher.machines.registration.INTERVAL_S", 0.001)
     monkeypatch.setattr(Registration, "look", looks := AsyncMock(side_effect=StoreError("no leader")))
     async with store_of(two[0]) as store, running(Registration(two[0].home, lambda: two[0].spec).run(store)):
         await eventually(lambda: looks.await_count > 2)

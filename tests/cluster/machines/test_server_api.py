@@ -10,13 +10,13 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from certs import tls
-from cluster import control
-from cluster.errors import NoSuchProcess
-from cluster.machines import server_api
-from cluster.state import spec_file, trial
-from cluster.supervisor import rolling
-from component_base.program.process import FatalError
+from balsa_base.program.process import FatalError
+from balsa_certs import tls
+from balsa_launcher import control
+from balsa_launcher.errors import NoSuchProcess
+from balsa_launcher.machines import server_api
+from balsa_launcher.state import spec_file, trial
+from balsa_launcher.supervisor import rolling
 from tests.cluster.lifecycle.test_shared import home
 
 __all__ = ["home"]  # the fixture

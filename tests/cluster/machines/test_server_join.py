@@ -10,21 +10,21 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster.client import ClusterClient, other_servers
-from cluster.cluster_spec import ClusterSpec, Identity, member_name
-from cluster.errors import ClusterError, StateDamaged
-from cluster.home import Home
-from cluster.lifecycle import shared, up
-from cluster.lifecycle.progress import Progress
-from cluster.machines import discovery, join, keys, member, servers, steps
-from cluster.machines.plan import Act, Step
-from cluster.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
-from cluster.state.roster import Roster
-from cluster.supervisor import rolling
-from control_plane.api import machines
-from node.network.overlay import probe
-from store.client import MemberInfo
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.cluster_spec import ClusterSpec, Identity, member_name
+from balsa_launcher.errors import ClusterError, StateDamaged
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import shared, up
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import discovery, join, keys, member, servers, steps
+from balsa_launcher.machines.plan import Act, Step
+from balsa_launcher.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.supervisor import rolling
+from balsa_node.network.overlay import probe
+from balsa_store.client import MemberInfo
 from tests.cluster.machines.test_plan import M1, SERVERS, THREE, known, removed
 from tests.support.builders import node
 from tests.support.tables import outcome

@@ -19,27 +19,27 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from certs import kubeconfig_merge, tls
-from certs.kubeconfig import KubeConfig
-from cluster import client, control, settings
-from cluster.client import ClusterClient, other_servers, store_context
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.components import plan
-from cluster.errors import ClusterError, StateNewer
-from cluster.home import Home
-from cluster.lifecycle import changes, shared
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.machines import authors, invitation, keys, server_api
-from cluster.machines.image_copies import ImageCopies
-from cluster.saved import objects
-from cluster.snapshots import plan as restoring
-from cluster.state import pki, ports, roster, shared_settings, spec_file
-from cluster.state.roster import Roster
-from cluster.state.store_record import Record
-from control_plane.api import version
-from control_plane.api.machines import Server
-from control_plane.apiserver.storage import codec
-from control_plane.journal import notes
+from balsa_certs import kubeconfig_merge, tls
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import version
+from balsa_control_plane.api.machines import Server
+from balsa_control_plane.apiserver.storage import codec
+from balsa_control_plane.journal import notes
+from balsa_launcher import client, control, settings
+from balsa_launcher.client import ClusterClient, other_servers, store_context
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.components import plan
+from balsa_launcher.errors import ClusterError, StateNewer
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes, shared
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.machines import authors, invitation, keys, server_api
+from balsa_launcher.machines.image_copies import ImageCopies
+from balsa_launcher.state import pki, ports, roster, shared_settings, spec_file
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.state.store_record import Record
+from balsa_tools.saved import objects
+from balsa_tools.snapshots import plan as restoring
 from tests.support.waiting import eventually
 
 FIXTURES = Path(__file__).with_name("servers-format-1")

@@ -20,24 +20,24 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from cluster import control
-from cluster.client import other_servers
-from cluster.cluster_spec import Identity
-from cluster.errors import ClusterError, Unavailable
-from cluster.home import Home
-from cluster.lifecycle import changes, settings_trial, shared
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.lifecycle.progress import Progress
-from cluster.machines import settings_change
-from cluster.machines.server_agent import ServerAgent
-from cluster.machines.settings_change import Trials
-from cluster.state import pki, roster, shared_settings, spec_file, store_record, trial
-from cluster.state.intents import Trial
-from cluster.state.roster import Roster
-from cluster.state.store_record import Record
-from cluster.store_access import StoreAccess
-from control_plane.api.machines import Server
-from store.client import StoreClient, errors
+from balsa_control_plane.api.machines import Server
+from balsa_launcher import control
+from balsa_launcher.client import other_servers
+from balsa_launcher.cluster_spec import Identity
+from balsa_launcher.errors import ClusterError, Unavailable
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import changes, settings_trial, shared
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.machines import settings_change
+from balsa_launcher.machines.server_agent import ServerAgent
+from balsa_launcher.machines.settings_change import Trials
+from balsa_launcher.state import pki, roster, shared_settings, spec_file, store_record, trial
+from balsa_launcher.state.intents import Trial
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.state.store_record import Record
+from balsa_launcher.store_access import StoreAccess
+from balsa_store.client import StoreClient, errors
 from tests.cluster.simulated import shortcuts
 from tests.store.in_memory import MemoryStore
 

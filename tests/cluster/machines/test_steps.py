@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from cluster.client import ClusterClient, Refused
-from cluster.cluster_spec import ClusterSpec
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.machines import facts, steps
-from cluster.machines.plan import Act, Refusal, Step
-from cluster.supervisor import restart_lock
-from control_plane.api import machines
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines
+from balsa_launcher.client import ClusterClient, Refused
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.machines import facts, steps
+from balsa_launcher.machines.plan import Act, Refusal, Step
+from balsa_launcher.supervisor import restart_lock
 from tests.cluster.machines.test_plan import M0, M1, known
 from tests.support.builders import node
 from tests.support.tables import outcome

@@ -10,14 +10,14 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from cluster import control, health
-from cluster.home import Home
-from cluster.lifecycle import crash_loop, settings_trial
-from cluster.machines import settings_change
-from cluster.machines.settings_change import Trials
-from cluster.state import shared_settings, spec_file, store_record, trial
-from cluster.state.intents import Trial
-from cluster.supervisor import rolling
+from balsa_launcher import control, health
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import crash_loop, settings_trial
+from balsa_launcher.machines import settings_change
+from balsa_launcher.machines.settings_change import Trials
+from balsa_launcher.state import shared_settings, spec_file, store_record, trial
+from balsa_launcher.state.intents import Trial
+from balsa_launcher.supervisor import rolling
 from tests.cluster.lifecycle.test_shared import home
 
 __all__ = ["home"]  # the fixture

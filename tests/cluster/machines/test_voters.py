@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.cluster_spec import member_name
-from cluster.health import machine_status
-from cluster.health.machine_status import SILENT, UP, Machine
-from cluster.machines import voters
-from control_plane.api.machines import Server
-from store.client import MemberInfo, StoreError
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.cluster_spec import member_name
+from balsa_launcher.health import machine_status
+from balsa_launcher.health.machine_status import SILENT, UP, Machine
+from balsa_launcher.machines import voters
+from balsa_store.client import MemberInfo, StoreError
 
 SERVERS = [Server(f"m{number}", f"192.0.2.{number + 1}", number, f"uid{number}") for number in range(5)]
 

@@ -20,21 +20,32 @@ from typing import Any
 import msgspec
 import pytest
 
-from cluster import cli, control, health, source
-from cluster.commands import hints, selection
-from cluster.commands import up as up_command
-from cluster.commands.doctor.finding import Finding
-from cluster.components.plan import Process
-from cluster.home import Home
-from cluster.lifecycle import launch, upgrade
-from cluster.state import images, spec_file
-from cluster.supervisor import fork, joined, main, process_table, record, reserves, scope, spawn, titles
-from cluster.supervisor.loop import Supervisor
-from cluster.supervisor.standby import Standby
-from cluster.why import probe
-from component_base.program import faults, logs
-from node import linux
-from node.runtime import inherited
+from balsa_base.program import faults, logs
+from balsa_launcher import control, health, source
+from balsa_launcher.components.plan import Process
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import launch, upgrade
+from balsa_launcher.state import images, spec_file
+from balsa_launcher.supervisor import (
+    fork,
+    joined,
+    main,
+    process_table,
+    record,
+    reserves,
+    scope,
+    spawn,
+    titles,
+)
+from balsa_launcher.supervisor.loop import Supervisor
+from balsa_launcher.supervisor.standby import Standby
+from balsa_node import linux
+from balsa_node.runtime import inherited
+from balsa_tools import cli
+from balsa_tools.commands import hints, selection
+from balsa_tools.commands import up as up_command
+from balsa_tools.commands.doctor.finding import Finding
+from balsa_tools.why import probe
 from tests.cluster.simulated import shortcuts
 from tests.cluster.simulated.network import Network
 from tests.cluster.simulated.servers import Servers

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from cluster.errors import PortTaken
-from cluster.faults.cable import Cable
-from cluster.host import description, firewalls
-from cluster.host.description import Host
-from cluster.state import ports
-from cluster.supervisor import network
-from node.network import fabric, ipv6
+from balsa_launcher.errors import PortTaken
+from balsa_launcher.faults.cable import Cable
+from balsa_launcher.host import description, firewalls
+from balsa_launcher.host.description import Host
+from balsa_launcher.state import ports
+from balsa_launcher.supervisor import network
+from balsa_node.network import fabric, ipv6
 
 FIRST_PORT = 20_001
 

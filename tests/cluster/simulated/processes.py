@@ -8,9 +8,9 @@ import signal
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster.components.child import Handles
-from cluster.components.plan import Process
-from cluster.home import Home
+from balsa_launcher.components.child import Handles
+from balsa_launcher.components.plan import Process
+from balsa_launcher.home import Home
 from tests.cluster.simulated.virtual_time import VirtualTime
 
 FIRST_PID = 5_000_001  # above those that Linux gives away

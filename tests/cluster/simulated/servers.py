@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from cluster import client
-from cluster.components import apiserver
-from control_plane.client import client as api_client
-from control_plane.client.gvr import GVR
+from balsa_control_plane.client import client as api_client
+from balsa_control_plane.client.gvr import GVR
+from balsa_launcher import client
+from balsa_launcher.components import apiserver
 from tests.cluster.simulated.processes import Processes, Running
 from tests.cluster.simulated.virtual_time import VirtualTime
 from tests.control_plane.fakeapi.server import FakeApi

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 import yaml
 
-from certs import kubeconfig_merge, tls
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from cluster import source, stop
-from cluster.commands import parser
-from cluster.state import pki
-from cluster.supervisor import fork
-from component_base.encodings import yaml_text
+from balsa_base.encodings import yaml_text
+from balsa_certs import kubeconfig_merge, tls
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher import source, stop
+from balsa_launcher.state import pki
+from balsa_launcher.supervisor import fork
+from balsa_tools.commands import parser
 
 _results: dict[Hashable, Any] = {}
 

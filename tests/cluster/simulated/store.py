@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from store.client import StoreClient
-from store.mvcc import messages as kv
+from balsa_store.client import StoreClient
+from balsa_store.mvcc import messages as kv
 from tests.store.in_memory import MemoryStore
 
 

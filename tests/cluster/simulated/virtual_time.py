@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import pytest
 
-from component_base.program import overload
+from balsa_base.program import overload
 
 START_S = 1000.0
 EPOCH_S = 1_800_000_000.0  # at the start: 2027-01-15T08:00:00Z

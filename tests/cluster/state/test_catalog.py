@@ -9,8 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.home import Home
-from cluster.state import catalog, intents
+from balsa_launcher.home import Home
+from balsa_launcher.state import catalog, intents
 
 
 @pytest.fixture(autouse=True)

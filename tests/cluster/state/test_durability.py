@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.home import Home
-from cluster.machines import keys
-from cluster.saved import file
-from cluster.state import intents, layout, pki, set_aside
-from cluster.supervisor import store_members
+from balsa_launcher.home import Home
+from balsa_launcher.machines import keys
+from balsa_launcher.state import intents, layout, pki, set_aside
+from balsa_launcher.supervisor import store_members
+from balsa_tools.saved import file
 from tests.cluster.state.test_recognition import SPEC, having
 
 

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from certs import serviceaccount
-from certs.ca import public_pem
-from certs.kubeconfig import KubeConfig
-from cluster.home import Home
-from cluster.state import pki, project_link
-from node.runtime.interface import ContainerUser, Mount
-from node.runtime.process import volume_owners
+from balsa_certs import serviceaccount
+from balsa_certs.ca import public_pem
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.home import Home
+from balsa_launcher.state import pki, project_link
+from balsa_node.runtime.interface import ContainerUser, Mount
+from balsa_node.runtime.process import volume_owners
 from tests.cluster.simulated import shortcuts
 from tests.cluster.simulated.cluster import SMALL
 from tests.support import mishaps

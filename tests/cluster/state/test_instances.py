@@ -1,8 +1,8 @@
 """`balsa up` brings back the nodes that the local cloud has switched off or removed."""
 
-from cluster.home import Home
-from cluster.state import instances
-from control_plane.cloud.local.state import DELETED, STOPPED
+from balsa_control_plane.cloud.local.state import DELETED, STOPPED
+from balsa_launcher.home import Home
+from balsa_launcher.state import instances
 
 
 def test_every_instance_runs_again(tmp_path):

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli
-from cluster.errors import StateDamaged, StateNewer, WrongDirectory
-from cluster.home import Home
-from cluster.lifecycle import unfinished
-from cluster.lifecycle.progress import Progress
-from cluster.state import catalog, intents, layout, spec_file
-from cluster.state.trial import previous
-from node.images.store import Store
+from balsa_launcher.errors import StateDamaged, StateNewer, WrongDirectory
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import unfinished
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import catalog, intents, layout, spec_file
+from balsa_launcher.state.trial import previous
+from balsa_node.images.store import Store
+from balsa_tools import cli
 from tests.cluster.state.test_layout import files, stopped_cluster
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
@@ -125,7 +125,7 @@ def test_an_image_whose_load_was_killed_is_the_old_one_or_the_new(tmp_path: Path
             assert held == {"base": text, "top": text}
             return text
 
-        load = [sys.executable, "-m", "cluster.cli", "image", "load"]
+        load = [sys.executable, "-m", "balsa_cluster", "image", "load"]
         run([*load, str(archives["old"])], **places)
         run(step.command("image", "load", str(archives["new"])), **places)
         assert loaded() in archives

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from cluster.cluster_spec import ClusterSpec
-from cluster.home import Home
-from cluster.state import joined
-from control_plane.api import releases
-from node.machine.membership import FORMAT, Membership
-from node.machine.nodes import Settings
+from balsa_control_plane.api import releases
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.home import Home
+from balsa_launcher.state import joined
+from balsa_node.machine.membership import FORMAT, Membership
+from balsa_node.machine.nodes import Settings
 
 SETTINGS = Settings("10.244.0.0/16", 1450, False, ("--pull=off",))
 OWN = Membership(FORMAT, "m2", "192.0.2.1", 6443, "192.0.2.2", "10.244.100.0/24", SETTINGS)

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from certs.kubeconfig import KubeConfig
-from cluster.cluster_spec import ClusterSpec
-from cluster.commands import kubeconfig
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.state import kubeconfigs, pki, spec_file
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.state import kubeconfigs, pki, spec_file
+from balsa_tools.commands import kubeconfig
 
 
 def cluster_in(root: Path) -> tuple[Home, ClusterSpec]:

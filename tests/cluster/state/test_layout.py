@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli
-from cluster.errors import ClusterError, NotRunning, WrongDirectory
-from cluster.home import Home
-from cluster.state import layout, pki, spec_file
-from node import linux, subordinate_ids
-from node.agent.errors import VolumeError
-from node.agent.volumes import cleanup
+from balsa_launcher.errors import ClusterError, NotRunning, WrongDirectory
+from balsa_launcher.home import Home
+from balsa_launcher.state import layout, pki, spec_file
+from balsa_node import linux, subordinate_ids
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes import cleanup
+from balsa_tools import cli
 from tests.cluster.state.test_recognition import SPEC, having
 
 

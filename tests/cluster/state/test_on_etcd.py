@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster import settings
-from cluster.components import plan
-from cluster.home import Home
-from cluster.state import layout, spec_file
+from balsa_launcher import settings
+from balsa_launcher.components import plan
+from balsa_launcher.home import Home
+from balsa_launcher.state import layout, spec_file
 
 
 def test_format_2_opens_without_members_and_goes_back_to_1(tmp_path: Path) -> None:

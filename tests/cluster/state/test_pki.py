@@ -10,14 +10,14 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from certs import ca
-from certs.ca import LEAF_LIFETIME, Validity
-from certs.errors import Unreadable
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.components.component import Leaf
-from cluster.home import Home
-from cluster.state import kubeconfigs, pki
-from control_plane.api.machines import Server
+from balsa_certs import ca
+from balsa_certs.ca import LEAF_LIFETIME, Validity
+from balsa_certs.errors import Unreadable
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.components.component import Leaf
+from balsa_launcher.home import Home
+from balsa_launcher.state import kubeconfigs, pki
 
 SPEC = ClusterSpec(ports={"apiserver": 1})
 LEAVES = [

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from unittest.mock import Mock
 
-from cluster.home import Home
-from cluster.state import catalog, project
+from balsa_launcher.home import Home
+from balsa_launcher.state import catalog, project
 
 
 def test_another_users_file_counts_only_in_the_working_directory(tmp_path, monkeypatch):

@@ -9,11 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.cluster_spec import ClusterSpec
-from cluster.home import Home, clusters_directory
-from cluster.state import catalog, git, joined, kubeconfigs, layout, project, project_link
-from tests.cluster.commands.test_project import TINY
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.home import Home, clusters_directory
+from balsa_launcher.state import catalog, git, joined, kubeconfigs, layout, project, project_link
 from tests.cluster.state.test_layout import stopped_cluster
+from tests.tools.commands.test_project import TINY
 
 
 @pytest.fixture

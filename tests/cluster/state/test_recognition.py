@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import ClusterError, WrongDirectory
-from cluster.home import Home
-from cluster.state import layout
-from node import subordinate_ids
-from node.agent.errors import VolumeError
-from node.agent.volumes import cleanup
+from balsa_launcher.errors import ClusterError, WrongDirectory
+from balsa_launcher.home import Home
+from balsa_launcher.state import layout
+from balsa_node import subordinate_ids
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes import cleanup
 from tests.support.tables import outcome
 
 SPEC = 'cluster.json={"format":1,"token":""}'

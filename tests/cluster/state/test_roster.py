@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.errors import StateDamaged, StateNewer
-from cluster.home import Home
-from cluster.state import roster
-from cluster.state.roster import Roster
-from control_plane.api.machines import Server
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.errors import StateDamaged, StateNewer
+from balsa_launcher.home import Home
+from balsa_launcher.state import roster
+from balsa_launcher.state.roster import Roster
 
 A, B, C, D = (Server(name, f"192.0.2.{number + 1}", number, name) for number, name in enumerate("abcd"))
 ALL = Roster(servers=(A, B, C))

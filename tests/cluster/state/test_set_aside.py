@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cluster.home import Home
-from cluster.state import set_aside
+from balsa_launcher.home import Home
+from balsa_launcher.state import set_aside
 
 
 def test_setting_aside_again_overwrites_nothing(tmp_path):

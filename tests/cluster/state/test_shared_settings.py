@@ -8,13 +8,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from cluster.cluster_spec import Identity
-from cluster.errors import StateDamaged
-from cluster.home import Home
-from cluster.state import shared_settings, spec_file, store_record, trial
-from cluster.state.roster import Roster
-from cluster.state.store_record import Record
-from cluster.store_access import StoreAccess
+from balsa_launcher.cluster_spec import Identity
+from balsa_launcher.errors import StateDamaged
+from balsa_launcher.home import Home
+from balsa_launcher.state import shared_settings, spec_file, store_record, trial
+from balsa_launcher.state.roster import Roster
+from balsa_launcher.state.store_record import Record
+from balsa_launcher.store_access import StoreAccess
 from tests.store.in_memory import MemoryStore
 
 

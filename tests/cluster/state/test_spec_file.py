@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from certs.files import write_atomic
-from cluster.cluster_spec import ClusterSpec, Identity
-from cluster.errors import NotRunning, StateDamaged, StateNewer
-from cluster.home import Home
-from cluster.state import intents, roster, spec_file
-from cluster.state.roster import Roster
-from control_plane.api.machines import Server
+from balsa_certs.files import write_atomic
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.cluster_spec import ClusterSpec, Identity
+from balsa_launcher.errors import NotRunning, StateDamaged, StateNewer
+from balsa_launcher.home import Home
+from balsa_launcher.state import intents, roster, spec_file
+from balsa_launcher.state.roster import Roster
 
 FIRST_RELEASE = ClusterSpec(counts=dict.fromkeys(spec_file.COUNTS, 1), ports={"apiserver": 1})
 

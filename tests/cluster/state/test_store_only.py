@@ -2,9 +2,9 @@
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.state import layout, pki, spec_file
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.state import layout, pki, spec_file
 
 
 @pytest.fixture

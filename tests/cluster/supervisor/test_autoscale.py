@@ -6,9 +6,17 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.cluster_spec import Bounds
-from cluster.state import spec_file
-from cluster.supervisor.autoscale import ADD_AFTER_S, BUSY, DRAIN_AFTER_S, IDLE, Numbers, Sample, advice
+from balsa_launcher.cluster_spec import Bounds
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor.autoscale import (
+    ADD_AFTER_S,
+    BUSY,
+    DRAIN_AFTER_S,
+    IDLE,
+    Numbers,
+    Sample,
+    advice,
+)
 
 BOUNDS = Bounds(2, 4)
 LONG = int(DRAIN_AFTER_S) + 5

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import ClusterError
-from cluster.supervisor import fork
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.supervisor import fork
 
 PR_GET_PDEATHSIG, PR_GET_CHILD_SUBREAPER = 2, 37
 

@@ -6,8 +6,8 @@ import signal
 
 import pytest
 
-from cluster.components.leased import AS_STANDBY
-from cluster.supervisor import spawn
+from balsa_launcher.components.leased import AS_STANDBY
+from balsa_launcher.supervisor import spawn
 
 pytestmark = pytest.mark.costly
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 REUSED_HOLES = """
 import ctypes, sys
-from cluster.supervisor import heap
+from balsa_launcher.supervisor import heap
 libc = ctypes.CDLL(None)
 libc.malloc.restype = ctypes.c_size_t
 holes = set([libc.malloc(100) for _ in range(2000)][::2])
@@ -25,7 +25,7 @@ print(len(holes & {libc.malloc(100) for _ in range(2000)}))
 """
 REUSED_PLACES = """
 import sys
-from cluster.supervisor import heap
+from balsa_launcher.supervisor import heap
 older = [bytes(400) for _ in range(40)]
 holes = set(map(id, older[::2]))
 del older[::2]

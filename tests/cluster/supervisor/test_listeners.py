@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
-from cluster.components.child import Child, State
-from cluster.components.plan import Process
-from cluster.supervisor.listeners import STALE_S, Endpoint, Held, Listeners
+from balsa_launcher.components.child import Child, State
+from balsa_launcher.components.plan import Process
+from balsa_launcher.supervisor.listeners import STALE_S, Endpoint, Held, Listeners
 from tests.support import ports
 
 

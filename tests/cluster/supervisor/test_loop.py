@@ -10,14 +10,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from certs import ca
-from cluster import control
-from cluster.errors import ClusterError, NoSuchProcess
-from cluster.lifecycle import up
-from cluster.state import pki, spec_file
-from cluster.state.pki import _issue_leaf
-from cluster.supervisor import log_rotation, network, owner, process_table, renewal
-from node import linux
+from balsa_certs import ca
+from balsa_launcher import control
+from balsa_launcher.errors import ClusterError, NoSuchProcess
+from balsa_launcher.lifecycle import up
+from balsa_launcher.state import pki, spec_file
+from balsa_launcher.state.pki import _issue_leaf
+from balsa_launcher.supervisor import log_rotation, network, owner, process_table, renewal
+from balsa_node import linux
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.support.tables import outcome, text
 
@@ -338,7 +338,7 @@ def test_a_draining_server_does_not_outlast_its_settings(draining):
     ],
 )
 def test_api_servers_follow_the_machine_unless_their_number_is_given(sim, monkeypatch, cores, flags, bounds):
-    monkeypatch.setattr("cluster.components.component.usable_cores", lambda: cores)
+    monkeypatch.setattr("balsa_launcher.components.component.usable_cores", lambda: cores)
     for each in flags:
         sim.up(f"--stores 1 --nodes 0 {each}")
     assert [(each["fewest"], each["most"]) for each in sim.ask("status")["by_load"]] == bounds

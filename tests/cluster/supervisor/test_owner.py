@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import AlreadyRunning, ClusterError, WrongDirectory
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.supervisor import owner, process_table
-from node import linux
+from balsa_launcher.errors import AlreadyRunning, ClusterError, WrongDirectory
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import owner, process_table
+from balsa_node import linux
 
 NO_PROCESS = 5_000_000  # above the kernel's highest PID
 

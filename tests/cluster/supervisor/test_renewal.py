@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from certs import ca, tls
-from certs.kubeconfig import KubeConfig
-from cluster.components import plan
-from cluster.components.child import Child, State
-from cluster.home import Home
-from cluster.state import pki, spec_file
-from cluster.supervisor.renewal import Renewal
+from balsa_certs import ca, tls
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_launcher.components import plan
+from balsa_launcher.components.child import Child, State
+from balsa_launcher.home import Home
+from balsa_launcher.state import pki, spec_file
+from balsa_launcher.supervisor.renewal import Renewal
 
 pytestmark = pytest.mark.slow
 

@@ -6,11 +6,11 @@ import threading
 
 import pytest
 
-from cluster import control
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.supervisor.loop import Supervisor
-from cluster.supervisor.succession import ReplaceableSupervisor
+from balsa_launcher import control
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor.loop import Supervisor
+from balsa_launcher.supervisor.succession import ReplaceableSupervisor
 
 LISTEN = {"op": "listen", "pid": 1, "address": "127.0.0.1", "port": 0, "kind": 1, "namespace": ""}
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster import control
-from cluster.supervisor import fork, reserves, spawn
-from component_base.program.shortage import EXIT_STATUSES, Shortage
+from balsa_base.program.shortage import EXIT_STATUSES, Shortage
+from balsa_launcher import control
+from balsa_launcher.supervisor import fork, reserves, spawn
 from tests.cluster.simulated.cluster import SMALL
 
 FULL = os.statvfs_result((4096, 4096, 10**6, 0, 0, 10**6, 1000, 1000, 0, 255))
@@ -101,7 +101,7 @@ def test_a_start_ends_when_a_process_keeps_running_out_of_something(sim, monkeyp
 @pytest.mark.costly
 def test_standbys_that_die_at_once_are_replaced_within_a_budget(cluster, monkeypatch):
     before = cluster.standbys
-    monkeypatch.setattr("cluster.supervisor.standby.Standby.is_well", lambda _: False)
+    monkeypatch.setattr("balsa_launcher.supervisor.standby.Standby.is_well", lambda _: False)
     cluster.clock.sleep(60)
     assert 30 <= cluster.standbys - before <= 40
 

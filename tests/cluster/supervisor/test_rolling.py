@@ -6,12 +6,12 @@ from contextlib import nullcontext
 
 import pytest
 
-from cluster import control
-from cluster.cluster_spec import ClusterSpec
-from cluster.components import COMPONENTS
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.supervisor import restart_lock, rolling
+from balsa_launcher import control
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.components import COMPONENTS
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor import restart_lock, rolling
 
 NAMES = ("store-1", "store-2", "apiserver-1", "apiserver-2", "node-1", "node-2")
 LOOKS_TO_START = 3

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster.supervisor import scope
-from node.runtime.process import limits
+from balsa_launcher.supervisor import scope
+from balsa_node.runtime.process import limits
 
 
 @pytest.fixture

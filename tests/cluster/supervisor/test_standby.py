@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster.supervisor import process_table
+from balsa_launcher.supervisor import process_table
 from tests.support.waiting import until
 
 SUPERVISOR = """
 import os, signal, sys
-from cluster.supervisor import fork, spawn
-from cluster.supervisor.standby import Standby
+from balsa_launcher.supervisor import fork, spawn
+from balsa_launcher.supervisor.standby import Standby
 
 def child():
     start = lambda lifeline, _: fork.start_function(

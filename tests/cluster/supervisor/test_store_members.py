@@ -12,17 +12,17 @@ from pathlib import Path
 
 import pytest
 
-from cluster.client import store_context
-from cluster.cluster_spec import Identity
-from cluster.components import plan
-from cluster.components.child import Child, State
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.supervisor import store_members
-from cluster.supervisor.loop import Supervisor
-from component_base.program.exits import EXIT_FORGOTTEN, EXIT_REMOVED
-from control_plane.api.machines import Server
-from store.client import StoreClient
+from balsa_base.program.exits import EXIT_FORGOTTEN, EXIT_REMOVED
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.client import store_context
+from balsa_launcher.cluster_spec import Identity
+from balsa_launcher.components import plan
+from balsa_launcher.components.child import Child, State
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import store_members
+from balsa_launcher.supervisor.loop import Supervisor
+from balsa_store.client import StoreClient
 from tests.e2e.conftest import Cluster
 from tests.support.waiting import until
 

@@ -12,11 +12,11 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from cluster import control
-from cluster.faults.kinds import KINDS, MACHINE
-from cluster.state import spec_file
-from cluster.supervisor.standby import Standby
-from cluster.supervisor.succession import ReplaceableSupervisor
+from balsa_launcher import control
+from balsa_launcher.faults.kinds import KINDS, MACHINE
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor.standby import Standby
+from balsa_launcher.supervisor.succession import ReplaceableSupervisor
 from tests.cluster.simulated.cluster import SMALL
 
 MAY_BE_STALE = {
@@ -99,7 +99,7 @@ def fields(value: object, path: str = "supervisor") -> Iterator[tuple[str, str]]
     elif isinstance(value, list):
         parts = enumerate(value)
     elif type(value).__module__.startswith(
-        ("cluster.supervisor", "cluster.faults", "cluster.components.child")
+        ("balsa_launcher.supervisor", "balsa_launcher.faults", "balsa_launcher.components.child")
     ):
         parts = _attributes(value)
     else:

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from cluster import source
-from cluster.components.child import Child, State
-from cluster.components.plan import Process
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.supervisor import fork, record
-from cluster.supervisor.loop import Supervisor
+from balsa_launcher import source
+from balsa_launcher.components.child import Child, State
+from balsa_launcher.components.plan import Process
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import fork, record
+from balsa_launcher.supervisor.loop import Supervisor
 from tests.cluster.simulated.cluster import SMALL
 
 FORMAT_1 = (Path(__file__).parent / "record-format-1.json").read_bytes()
@@ -42,27 +42,27 @@ def test_a_later_format_is_refused():
 def test_a_process_that_has_lost_its_python_runs_other_code(tmp_path, monkeypatch, change):
     (python := tmp_path / "python").symlink_to(__file__)
     monkeypatch.setattr("sys.executable", str(python))
-    known = source.identify(tmp_path)
-    assert source.is_same(known, tmp_path)
+    known = source.identify([tmp_path])
+    assert source.is_same(known, [tmp_path])
     python.unlink()
     if change == "replaced":
         python.symlink_to(tmp_path)
-    assert not source.is_same(known, tmp_path)
+    assert not source.is_same(known, [tmp_path])
     del known["needs"]  # as an earlier release has it
-    assert source.is_same(known, tmp_path)
+    assert source.is_same(known, [tmp_path])
 
 
 def test_code_is_known_by_its_contents(tmp_path):
     module = tmp_path / "a" / "node" / "agent" / "__init__.py"
     module.parent.mkdir(parents=True)
     module.write_text("x = 1")
-    known = source.identify(tmp_path / "a")
+    known = source.identify([tmp_path / "a/node"])
     os.utime(module, (1, 1))
-    assert source.is_same(known, tmp_path / "a")
-    assert source.is_same(known, shutil.copytree(tmp_path / "a", tmp_path / "b"))
+    assert source.is_same(known, [tmp_path / "a/node"])
+    assert source.is_same(known, [shutil.copytree(tmp_path / "a", tmp_path / "b") / "node"])
     module.write_text("x = 2")
-    assert not source.is_same(known, tmp_path / "a")
-    assert not source.is_same(None, tmp_path / "b")
+    assert not source.is_same(known, [tmp_path / "a/node"])
+    assert not source.is_same(None, [tmp_path / "b/node"])
 
 
 @pytest.mark.parametrize(

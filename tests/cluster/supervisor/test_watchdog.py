@@ -6,12 +6,12 @@ import subprocess
 
 import pytest
 
-from cluster.components.child import Child, Handles, State
-from cluster.components.plan import Process
-from cluster.home import Home
-from cluster.supervisor import process_table
-from cluster.supervisor.loop import Supervisor
-from cluster.supervisor.watchdog import POLL_INTERVAL_S, Silence
+from balsa_launcher.components.child import Child, Handles, State
+from balsa_launcher.components.plan import Process
+from balsa_launcher.home import Home
+from balsa_launcher.supervisor import process_table
+from balsa_launcher.supervisor.loop import Supervisor
+from balsa_launcher.supervisor.watchdog import POLL_INTERVAL_S, Silence
 from tests.support.waiting import stretched, until
 
 LOOKS = 16  # more than a stopped process gets

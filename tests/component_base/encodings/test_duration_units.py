@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.encodings.durations import parse_ns, written, written_s
+from balsa_base.encodings.durations import parse_ns, written, written_s
 from tests.support.tables import outcome
 
 WRITTEN = {

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.encodings import durations
-from component_base.program import flags
+from balsa_base.encodings import durations
+from balsa_base.program import flags
 
 
 @pytest.mark.parametrize("text", ["0s", "1.5s", "1h30m0s", "100µs", "-2ms", "1m0.5s", "999ns"])

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from component_base.encodings.yaml_text import BadYaml, Loader, decode, dump, load, load_all, load_settings
+from balsa_base.encodings.yaml_text import BadYaml, Loader, decode, dump, load, load_all, load_settings
 
 VALUES: dict[str, Any] = {
     "12:30": "12:30",

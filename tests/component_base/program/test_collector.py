@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from component_base.program.collector import Freezer
+from balsa_base.program.collector import Freezer
 
 
 @pytest.fixture

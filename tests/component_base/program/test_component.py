@@ -11,8 +11,8 @@ from pathlib import Path
 import orjson
 import pytest
 
-from component_base.program import health, logs, process
-from component_base.program.flags import Parser, parse_duration
+from balsa_base.program import health, logs, process
+from balsa_base.program.flags import Parser, parse_duration
 
 
 def parser() -> Parser:
@@ -112,8 +112,8 @@ def test_a_lost_connection_is_no_fatal_error() -> None:
     """uvloop says so of each TLS connection that is lost with data left to read."""
     script = """
 import argparse, asyncio
-from component_base.program import process
-from component_base.program.flags import Parser
+from balsa_base.program import process
+from balsa_base.program.flags import Parser
 
 async def main(args, lifecycle):
     for why in ("unable to perform operation on <TCPTransport>; the handler is closed", "worth a look"):

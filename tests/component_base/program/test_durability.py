@@ -7,11 +7,11 @@ import stat
 
 import pytest
 
-from certs import serviceaccount
-from certs.ca import CertificateAuthority
-from certs.files import write_atomic
-from component_base.program import durability
-from store.raft.disk import BULK_BYTES, OsDisk
+from balsa_base.program import durability
+from balsa_certs import serviceaccount
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.files import write_atomic
+from balsa_store.raft.storage.disk import BULK_BYTES, OsDisk
 from tests.support.without_linux import F_FULLFSYNC
 
 

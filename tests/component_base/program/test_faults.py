@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from component_base.program import faults, logs, output
+from balsa_base.program import faults, logs, output
 
 
 @pytest.fixture(autouse=True)

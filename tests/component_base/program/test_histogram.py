@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from prometheus_client.core import HistogramMetricFamily
 
-from component_base.program.histogram import Histogram, exponential
+from balsa_base.program.histogram import Histogram, exponential
 
 
 def test_buckets() -> None:

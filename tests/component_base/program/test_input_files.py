@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program import input_files
+from balsa_base.program import input_files
 
 
 def test_an_endless_file_is_refused():

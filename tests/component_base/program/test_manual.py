@@ -1,12 +1,12 @@
 """An installed Balsa names the pages of its manual by paths that its user can open."""
 
-from component_base.program import manual
+from balsa_base.program import manual
 
 
 def test_a_page_of_an_installed_manual_gets_its_full_path(tmp_path, monkeypatch):
     text = "see docs/reference/images.md, and your docs/own.md"
     assert manual.located(text) == text
-    (page := tmp_path / "_lib/docs/reference/images.md").parent.mkdir(parents=True)
+    (page := tmp_path / "balsa_cluster/docs/reference/images.md").parent.mkdir(parents=True)
     page.touch()
-    monkeypatch.setattr(manual, "_ROOT", tmp_path / "_lib")
+    monkeypatch.setattr(manual, "_MANUAL_PARENT", tmp_path / "balsa_cluster")
     assert manual.located(manual.located(text)) == f"see {page}, and your docs/own.md"

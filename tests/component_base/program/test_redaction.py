@@ -2,7 +2,7 @@
 
 import pytest
 
-from component_base.program.redaction import redacted, secret_values
+from balsa_base.program.redaction import redacted, secret_values
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ from zlib import crc32
 
 import pytest
 
-from component_base.program import scratch
-from component_base.program.scratch import ScratchSpace
+from balsa_base.program import scratch
+from balsa_base.program.scratch import ScratchSpace
 from tests.store import scratch_files
 from tests.store.scratch_files import Ended, flip_bit, open_files, tend
 

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program import faults, shortage, watchdog
-from component_base.program.shortage import Shortage
+from balsa_base.program import faults, shortage, watchdog
+from balsa_base.program.shortage import Shortage
 
 # It logs a line while the fault lasts, ends the fault, logs again, and fails as its first write did.
 COMPONENT = """
 import io, os, sys
 from pathlib import Path
-from component_base.program import faults, logs, process
-from component_base.program.flags import Parser
+from balsa_base.program import faults, logs, process
+from balsa_base.program.flags import Parser
 
 async def main(*_):
     logs.get("test").info("x" * 3 * io.DEFAULT_BUFFER_SIZE)

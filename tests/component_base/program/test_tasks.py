@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from component_base.program.tasks import gather_all, shielded
+from balsa_base.program.tasks import gather_all, shielded
 
 
 async def after(rounds: int, result: object, ended: list[object]) -> object:

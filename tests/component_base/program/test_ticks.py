@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.program.ticks import until_tick
+from balsa_base.program.ticks import until_tick
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from component_base.program import time_slices
+from balsa_base.program import time_slices
 from tests.support.waiting import eventually
 
 

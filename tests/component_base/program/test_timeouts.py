@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from component_base.program import overload
-from component_base.program.timeouts import AdaptiveTimeout
+from balsa_base.program import overload
+from balsa_base.program.timeouts import AdaptiveTimeout
 
 
 @pytest.mark.parametrize(

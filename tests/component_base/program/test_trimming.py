@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from component_base.program import trimming
+from balsa_base.program import trimming
 
 
 @pytest.mark.parametrize(

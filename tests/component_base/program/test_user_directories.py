@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program import user_directories
+from balsa_base.program import user_directories
 
 
 @pytest.mark.parametrize(

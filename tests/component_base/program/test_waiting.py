@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from component_base.program import overload
-from component_base.program.waiting import Polls
+from balsa_base.program import overload
+from balsa_base.program.waiting import Polls
 
 CASES = pytest.mark.parametrize(
     ("timeout_s", "stretch", "polls_s"),

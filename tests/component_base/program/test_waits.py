@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from component_base.program import eager
-from component_base.program.deadlines import Deadlines
+from balsa_base.program import eager
+from balsa_base.program.deadlines import Deadlines
 
 
 async def wait_for_ever(deadlines, timeout_s):

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from component_base.transport.answers import read_up_to
+from balsa_base.transport.answers import read_up_to
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from component_base.transport.data_protocol import BUFFER_BYTES, DataProtocol
+from balsa_base.transport.data_protocol import BUFFER_BYTES, DataProtocol
 from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.costly

@@ -7,7 +7,7 @@ from hpack import Decoder, Encoder, HPACKError
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from component_base.transport.hpack_decoder import TABLE_BYTES, BadBlock, HpackDecoder
+from balsa_base.transport.hpack_decoder import TABLE_BYTES, BadBlock, HpackDecoder
 
 pytestmark = pytest.mark.slow
 

@@ -9,9 +9,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from component_base.transport.http_connection import Connection
-from component_base.transport.http_parser import Data, End, Head, HttpEvent, ResponseParser
-from component_base.transport.http_syntax import ProtocolError
+from balsa_base.transport.http_connection import Connection
+from balsa_base.transport.http_parser import Data, End, Head, HttpEvent, ResponseParser
+from balsa_base.transport.http_syntax import ProtocolError
 
 
 def _summary(events: list[HttpEvent]) -> tuple[list[int], bytes, int]:

@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from component_base.transport.http_syntax import CHUNKED, BadMessage, Chunks, Counted, parse_response_head
+from balsa_base.transport.http_syntax import CHUNKED, BadMessage, Chunks, Counted, parse_response_head
 
 OK = b"HTTP/1.1 200 OK\r\n"
 LAX = {

@@ -13,9 +13,9 @@ from itertools import pairwise
 import pytest
 import uvloop
 
-from certs.ca import CertificateAuthority
-from certs.tls import client_context, server_context
-from component_base.transport import tls_layer
+from balsa_base.transport import tls_layer
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.tls import client_context, server_context
 from tests.support.waiting import stretched
 
 HOST = "127.0.0.1"

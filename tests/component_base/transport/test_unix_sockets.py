@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.transport.unix_sockets import MAX_ADDRESS_BYTES, short_address
+from balsa_base.transport.unix_sockets import MAX_ADDRESS_BYTES, short_address
 
 
 @pytest.fixture(params=["with O_PATH", "without"], autouse=True)

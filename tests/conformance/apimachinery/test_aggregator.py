@@ -7,7 +7,7 @@ from base64 import b64encode
 from pathlib import Path
 from typing import Any
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.conformance.client import ApiError, Client, Resource
 from tests.conformance.workload import condition, settled, workload
 from tests.support.waiting import until

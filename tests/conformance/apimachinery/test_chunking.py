@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from certs import tls
+from balsa_certs import tls
 from tests.conformance.client import ApiError, Client, Resource
 from tests.e2e.conftest import Cluster
 from tests.support.waiting import stretched

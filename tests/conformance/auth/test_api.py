@@ -83,7 +83,7 @@ def test_certificate_signing_requests(client: Client, dynamic: Client) -> None:
 
 
 def _certificate() -> bytes:
-    from certs.ca import CertificateAuthority
+    from balsa_certs.ca import CertificateAuthority
 
     return CertificateAuthority.create("e2e").cert_pem
 

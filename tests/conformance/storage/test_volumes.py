@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from node import subordinate_ids
+from balsa_node import subordinate_ids
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, finished, is_ready, logs, pod_spec, settled
 from tests.e2e.conftest import Cluster

@@ -5,8 +5,8 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import Any
 
-from control_plane.api.meta import Object
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import stored
 from tests.support.tables import parsed
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from control_plane.api.registry import Registry
-from control_plane.api.schema import Node
-from control_plane.api.schema_types import Type
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.api.schema import Node
+from balsa_control_plane.api.schema_types import Type
 
 MAX_DEPTH = 5
 SCALARS: dict[Type, st.SearchStrategy[Any]] = {

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import decode, defaults, schema
-from control_plane.api.meta import Object
-from control_plane.api.registry import Registry, Resource
-from control_plane.api.resources import OFF_BY_DEFAULT
-from control_plane.api.strategy import strategy_for
+from balsa_control_plane.api import decode, defaults, schema
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.registry import Registry, Resource
+from balsa_control_plane.api.resources import OFF_BY_DEFAULT
+from balsa_control_plane.api.strategy import strategy_for
 from tests.support.tables import parsed
 
 REGISTRY = Registry.builtin(OFF_BY_DEFAULT)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api import samples
 from tests.support.tables import parsed
 

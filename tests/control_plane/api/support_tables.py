@@ -1,12 +1,12 @@
-"""Comparing the tables of `control_plane.api.support` with OpenAPI schemas."""
+"""Comparing the tables of `balsa_control_plane.api.support` with OpenAPI schemas."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from control_plane.api.support import autoscaling, networking, pods, storage
-from control_plane.api.support.table import Acted, Entry
+from balsa_control_plane.api.support import autoscaling, networking, pods, storage
+from balsa_control_plane.api.support.table import Acted, Entry
 
 Schema = Mapping[str, Any]
 BUILT_IN = {  # by the end of the definition's name

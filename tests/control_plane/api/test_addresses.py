@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from control_plane.api import machines
-from control_plane.api.uris import is_request_uri
+from balsa_control_plane.api import machines
+from balsa_control_plane.api.uris import is_request_uri
 from tests.support.tables import outcome, parsed
 
 

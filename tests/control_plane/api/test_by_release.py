@@ -6,10 +6,10 @@ from copy import deepcopy
 
 import pytest
 
-from control_plane.api import autoscaler_annotations
-from control_plane.api.meta import Object
-from control_plane.api.strategy import strategy_for, supported_fields
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api import autoscaler_annotations
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.strategy import strategy_for, supported_fields
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.pods import pod
 from tests.control_plane.api.samples import container, stored
 

@@ -11,11 +11,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from certs.ca import CertificateAuthority
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.api.strategy import strategy_for
-from control_plane.api.validation import validate_create, validate_update
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.strategy import strategy_for
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import resource, stored
 
 REQUESTS, BUNDLES = (

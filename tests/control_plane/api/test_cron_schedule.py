@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api import cron_schedule as schedules
+from balsa_control_plane.api import cron_schedule as schedules
 
 NEW_YORK = "America/New_York"
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import schema
-from control_plane.api.body import BodyError, parse_json, parse_yaml
-from control_plane.api.decode import DecodeError, decode, strict_error
-from control_plane.api.schema import Node
+from balsa_control_plane.api import schema
+from balsa_control_plane.api.body import BodyError, parse_json, parse_yaml
+from balsa_control_plane.api.decode import DecodeError, decode, strict_error
+from balsa_control_plane.api.schema import Node
 from tests.control_plane.api import samples
 from tests.support.tables import outcome
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import decode, defaults, schema
+from balsa_control_plane.api import decode, defaults, schema
 from tests.control_plane.api import samples
 
 

@@ -10,12 +10,12 @@ from typing import Any
 import orjson
 import pytest
 
-from control_plane.api import build, discovery
-from control_plane.api.openapi import documents, gnostic
-from control_plane.api.openapi.additions import Piece
-from control_plane.api.openapi.served import OpenAPI
-from control_plane.api.registry import Registry, Resource
-from control_plane.api.resources import OFF_BY_DEFAULT
+from balsa_control_plane.api import build, discovery
+from balsa_control_plane.api.openapi import documents, gnostic
+from balsa_control_plane.api.openapi.additions import Piece
+from balsa_control_plane.api.openapi.served import OpenAPI
+from balsa_control_plane.api.registry import Registry, Resource
+from balsa_control_plane.api.resources import OFF_BY_DEFAULT
 
 REGISTRY = Registry.builtin()
 GROUP_VERSIONS = [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import errors
+from balsa_control_plane.api import errors
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import feature_gates
-from control_plane.api.strategy.gates import drop_disabled
+from balsa_control_plane.api import feature_gates
+from balsa_control_plane.api.strategy.gates import drop_disabled
 
 
 def test_defaults_are_accepted() -> None:

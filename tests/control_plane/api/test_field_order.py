@@ -5,8 +5,8 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from control_plane.api import field_order, protobuf
-from control_plane.apiserver.storage import codec
+from balsa_control_plane.api import field_order, protobuf
+from balsa_control_plane.apiserver.storage import codec
 
 
 def managed(fields):

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import former_versions
-from control_plane.api.meta import Object
+from balsa_control_plane.api import former_versions
+from balsa_control_plane.api.meta import Object
 
 _SCHEMA = {"openAPIV3Schema": {"type": "object"}}
 _CLIENT = {"service": {"namespace": "x", "name": "converter"}}

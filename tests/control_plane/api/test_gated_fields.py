@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.strategy import strategy_for
-from control_plane.api.validation import validate_create, validate_update, warnings
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.strategy import strategy_for
+from balsa_control_plane.api.validation import validate_create, validate_update, warnings
 from tests.control_plane.api.pods import C, pod
 from tests.control_plane.api.samples import container, resource, stored
 

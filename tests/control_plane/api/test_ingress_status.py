@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import ingress_status
-from control_plane.api.ingress_status import Point
+from balsa_control_plane.api import ingress_status
+from balsa_control_plane.api.ingress_status import Point
 
 POINTS = [Point("127.7.0.255", 80, 80), Point("127.0.0.1", 80, 20080), Point("127.0.0.1", 443, 20443)]
 

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from control_plane.api import names
+from balsa_control_plane.api import names
 
 OCTETS = [*map(str, range(300)), "", "00", "01", "010", "1000", "-1", "+1", " 1", "1\n", "a", "1.1", "\u0661"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.json_errors import no_object
+from balsa_control_plane.api.json_errors import no_object
 
 END = "unexpected end of JSON input"
 

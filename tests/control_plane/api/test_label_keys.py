@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.strategy import label_keys
-from control_plane.api.strategy.label_keys import PREFERRED, REQUIRED
+from balsa_control_plane.api.strategy import label_keys
+from balsa_control_plane.api.strategy.label_keys import PREFERRED, REQUIRED
 
 LABELS = {"app": "x", "hash": "7"}
 IN, NOT_IN = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import formats, names, selectors
+from balsa_control_plane.api import formats, names, selectors
 from tests.control_plane.api.shapes import dotted
 from tests.support.tables import outcome
 

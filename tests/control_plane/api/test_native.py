@@ -17,11 +17,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 import hatch_build
-from control_plane.api import body, field_order, native, protobuf, protobuf_plan, protobuf_wire, schema
-from control_plane.api.copying import copied, copied_unchecked
-from control_plane.api.decode import decode
-from control_plane.apiserver.patch.apply import fields, trees
-from control_plane.apiserver.patch.apply.fields import element_key
+from balsa_control_plane.api import body, field_order, native, protobuf, protobuf_plan, protobuf_wire, schema
+from balsa_control_plane.api.copying import copied, copied_unchecked
+from balsa_control_plane.api.decode import decode
+from balsa_control_plane.apiserver.patch.apply import fields, trees
+from balsa_control_plane.apiserver.patch.apply.fields import element_key
 from tests.control_plane.api import samples
 from tests.control_plane.api.drawn import KINDS, objects
 

@@ -7,10 +7,10 @@ from copy import deepcopy
 
 import pytest
 
-from control_plane.api import feature_gates
-from control_plane.api.registry import Registry
-from control_plane.api.strategy import strategy_for
-from control_plane.api.validation import validate_create, validate_update, warnings
+from balsa_control_plane.api import feature_gates
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.api.strategy import strategy_for
+from balsa_control_plane.api.validation import validate_create, validate_update, warnings
 from tests.control_plane.api import samples
 from tests.control_plane.api.older_releases import EXPRESSIONS, USES
 from tests.control_plane.api.pods import pod

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import re2
 
-from control_plane.api import patterns
+from balsa_control_plane.api import patterns
 
 
 def test_a_document_pays_for_each_pattern_once_whether_it_is_cached_or_not() -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import placement
-from control_plane.api.meta import Object
+from balsa_control_plane.api import placement
+from balsa_control_plane.api.meta import Object
 
 NODE: Object = {"metadata": {"name": "n1", "labels": {"disk": "ssd", "size": "4", "odd": "1_0"}}}
 

@@ -12,9 +12,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import pod, stored
 
 KIND = "podcertificaterequests.certificates.k8s.io"

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.strategy import strategy_for
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.strategy import strategy_for
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import pod, stored
 
 CPU, BOTH = {"cpu": "1"}, {"cpu": "1", "memory": "1Gi"}

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from component_base.encodings.protobuf import delimited
-from control_plane.api import protobuf, schema
-from control_plane.api.decode import decode
-from control_plane.api.protobuf import ProtobufError
-from control_plane.api.registry import Resource
+from balsa_base.encodings.protobuf import delimited
+from balsa_control_plane.api import protobuf, schema
+from balsa_control_plane.api.decode import decode
+from balsa_control_plane.api.protobuf import ProtobufError
+from balsa_control_plane.api.registry import Resource
 from tests.control_plane.api import samples
 from tests.control_plane.api.drawn import KINDS, objects
 

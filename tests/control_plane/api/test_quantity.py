@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import quantity
-from control_plane.api.quantity import Quantity, QuantityError, parse
+from balsa_control_plane.api import quantity
+from balsa_control_plane.api.quantity import Quantity, QuantityError, parse
 
 
 @pytest.mark.parametrize(

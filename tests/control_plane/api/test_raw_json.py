@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from control_plane.api import protobuf, raw_json
-from control_plane.apiserver.storage import codec
+from balsa_control_plane.api import protobuf, raw_json
+from balsa_control_plane.apiserver.storage import codec
 
 SENT = rb'{"spec":{"command":"a \u0026\u0026 b \u003e c","separator":"\u2028"}}'
 REVISION = {

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api import schema
-from control_plane.api.registry import Registry, Resource, version_priority
+from balsa_control_plane.api import schema
+from balsa_control_plane.api.registry import Registry, Resource, version_priority
 
 VERBS = {
     "post": "create",

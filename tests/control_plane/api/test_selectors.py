@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import selectors
-from control_plane.api.selectors import SelectorError, parse_fields, parse_labels
+from balsa_control_plane.api import selectors
+from balsa_control_plane.api.selectors import SelectorError, parse_fields, parse_labels
 
 LABELS = {"app": "web", "tier": "front", "gen": "3", "empty": ""}
 

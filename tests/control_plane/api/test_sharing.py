@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from component_base.program import trimming
-from control_plane.api import native
-from control_plane.api.copying import copied
-from control_plane.api.sharing import shared
+from balsa_base.program import trimming
+from balsa_control_plane.api import native
+from balsa_control_plane.api.copying import copied
+from balsa_control_plane.api.sharing import shared
 from tests.control_plane.api import samples
 
 ALIKE = (0, False, 0.0, -0.0, 1, True, 1.0, -1, -2, 2**61 - 1, 2**63, "", "0", "é", "x" * 2000, None)

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import strategy
-from control_plane.api.conversion import convert
-from control_plane.api.registry import Registry, Resource
-from control_plane.api.strategy import strategy_for
-from control_plane.api.strategy.qos import qos_class
+from balsa_control_plane.api import strategy
+from balsa_control_plane.api.conversion import convert
+from balsa_control_plane.api.registry import Registry, Resource
+from balsa_control_plane.api.strategy import strategy_for
+from balsa_control_plane.api.strategy.qos import qos_class
 from tests.control_plane.api import samples
 from tests.control_plane.api.samples import resource, stored
 

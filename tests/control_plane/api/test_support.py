@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api import ingress_classes, protocols, sources
-from control_plane.api.meta import Object
-from control_plane.api.support import gateway, networking, pods, table
-from control_plane.api.support.table import Acted, Entry, Unsupported, fields
+from balsa_control_plane.api import ingress_classes, protocols, sources
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.support import gateway, networking, pods, table
+from balsa_control_plane.api.support.table import Acted, Entry, Unsupported, fields
 from tests.control_plane.api.support_tables import BUILT_IN, differences
 
 PAGE = Path(__file__).parents[3] / "docs/reference/compatibility.md"

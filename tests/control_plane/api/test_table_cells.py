@@ -11,7 +11,7 @@ from string import Template
 import pytest
 import yaml
 
-from control_plane.api.tables.text import human_duration
+from balsa_control_plane.api.tables.text import human_duration
 from tests.control_plane.api.test_tables import shown
 
 PARTS = {

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta, tables
-from control_plane.api.meta import Object
-from control_plane.api.registry import Registry, Resource
-from control_plane.api.tables.text import human_duration
+from balsa_control_plane.api import meta, tables
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.registry import Registry, Resource
+from balsa_control_plane.api.tables.text import human_duration
 from tests.control_plane.api import samples
 from tests.control_plane.api.samples import resource
 

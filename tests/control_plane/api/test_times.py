@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import decode, meta, protobuf, schema
+from balsa_control_plane.api import decode, meta, protobuf, schema
 
 
 @pytest.mark.parametrize(

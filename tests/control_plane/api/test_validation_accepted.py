@@ -6,8 +6,8 @@ from copy import deepcopy
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api import samples
 from tests.control_plane.api.samples import cron, named, service, stored
 

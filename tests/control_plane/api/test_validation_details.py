@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.validation import validate_update
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation import validate_update
 from tests.control_plane.api import samples
 from tests.control_plane.api.checks import check, named, refused_update, with_spec
 from tests.control_plane.api.samples import container, cron, service, stored

@@ -8,9 +8,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from certs.ca import CertificateAuthority
-from control_plane.api import formats, releases
-from control_plane.api.validation import cron, tls_warnings, validate_create, validate_update, warnings
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api import formats, releases
+from balsa_control_plane.api.validation import cron, tls_warnings, validate_create, validate_update, warnings
 from tests.control_plane.api import samples
 from tests.control_plane.api.checks import named, with_spec
 from tests.control_plane.api.samples import stored

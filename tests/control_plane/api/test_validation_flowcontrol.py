@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import flowcontrol
-from control_plane.api.meta import Object
-from control_plane.api.validation.flowcontrol import flow_schema, priority_level
+from balsa_control_plane.api import flowcontrol
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation.flowcontrol import flow_schema, priority_level
 
 
 def schema(**spec: Any) -> Object:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import stored
 from tests.support.tables import parsed
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from control_plane.api.validation.migration import migration, migration_update
+from balsa_control_plane.api.validation.migration import migration, migration_update
 
 
 def of(resource):

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.api import samples
 from tests.control_plane.api.checks import check
 

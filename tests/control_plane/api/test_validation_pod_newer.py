@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.validation import validate_update
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation import validate_update
 from tests.control_plane.api.checks import check
 from tests.control_plane.api.pods import C, env, mounted, node_affinity, on, one, pod, secured, volume
 from tests.control_plane.api.samples import container, stored

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.validation import quota
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation import quota
 from tests.control_plane.api.checks import refused, with_spec
 
 QUOTA = "resourcequotas"

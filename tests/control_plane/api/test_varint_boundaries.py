@@ -10,7 +10,7 @@ import random
 import orjson
 import pytest
 
-from control_plane.api import native, protobuf_plan, protobuf_wire
+from balsa_control_plane.api import native, protobuf_plan, protobuf_wire
 from tests.support.tiers import later_cases_slow
 
 POD = "k8s.io.api.core.v1.Pod"

@@ -27,8 +27,8 @@ from http.client import HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from certs import tls
-from control_plane.api.meta import Object
+from balsa_certs import tls
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
 from tests.support import fork_server
 from tests.support.kubectl import LITTLE_GC, newest
@@ -38,7 +38,7 @@ from tests.support.waiting import stretched, until
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
 IDLE_S = 5.0
-MODULES = {"store": "store.api.main", "apiserver": "control_plane.apiserver.main"}
+MODULES = {"store": "balsa_store.member.main", "apiserver": "balsa_control_plane.apiserver.main"}
 
 
 @cache

@@ -28,14 +28,14 @@ from aiohttp import web
 from prometheus_client import REGISTRY
 from yarl import URL
 
-from certs import tls
-from component_base.program import faults
-from component_base.program.process import Lifecycle
-from control_plane.api import feature_gates
-from control_plane.api.meta import Object
-from control_plane.apiserver import config, main
-from control_plane.apiserver.recording import options
-from store.client import StoreClient
+from balsa_base.program import faults
+from balsa_base.program.process import Lifecycle
+from balsa_certs import tls
+from balsa_control_plane.api import feature_gates
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver import config, main
+from balsa_control_plane.apiserver.recording import options
+from balsa_store.client import StoreClient
 from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
 from tests.store import members
 from tests.store.tls_files import TlsFiles

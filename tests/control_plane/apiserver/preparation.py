@@ -6,10 +6,10 @@ import json
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from certs import serviceaccount
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from control_plane.api.meta import Object
+from balsa_certs import serviceaccount
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api.meta import Object
 
 LOOPBACK = ("localhost", "127.0.0.1")
 

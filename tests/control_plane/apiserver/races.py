@@ -12,9 +12,9 @@ import pytest
 from aiohttp import web
 from prometheus_client import REGISTRY
 
-from certs import tls
-from control_plane.api.meta import Object
-from control_plane.apiserver import main
+from balsa_certs import tls
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver import main
 from tests.control_plane.apiserver.local import Local
 from tests.support.ports import free_port
 

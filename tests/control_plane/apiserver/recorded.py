@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.preparation import Answer
 from tests.control_plane.fakeapi.merging import merge
 from tests.support.waiting import until

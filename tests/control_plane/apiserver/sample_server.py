@@ -13,9 +13,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
-from control_plane.apiserver.patch.merge_patch import apply_merge_patch
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.patch.merge_patch import apply_merge_patch
 
 GROUP, VERSION = "wardle.example.com", "v1alpha1"
 ROOT = f"/apis/{GROUP}/{VERSION}"

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Answer, Harness
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

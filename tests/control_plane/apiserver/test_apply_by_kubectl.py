@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.support.kubectl import oldest_and_newest
 

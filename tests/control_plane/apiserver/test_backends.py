@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from aiohttp import web
 
-from certs.tls import server_context
-from control_plane.api import meta
+from balsa_certs.tls import server_context
+from balsa_control_plane.api import meta
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.simple_objects import pod
 

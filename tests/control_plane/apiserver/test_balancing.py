@@ -11,16 +11,16 @@ from itertools import product, starmap
 
 import pytest
 
-from control_plane.apiserver import balancer, balancing
-from control_plane.apiserver.acceptor import Acceptor
-from control_plane.apiserver.balancer import Balancer
-from control_plane.apiserver.balancing import Load
-from control_plane.apiserver.siblings import Siblings
+from balsa_control_plane.apiserver import balancer, balancing
+from balsa_control_plane.apiserver.acceptor import Acceptor
+from balsa_control_plane.apiserver.balancer import Balancer
+from balsa_control_plane.apiserver.balancing import Load
+from balsa_control_plane.apiserver.siblings import Siblings
 from tests.support.waiting import eventually
 
 SIBLING = """
 import socket, sys
-from control_plane.apiserver.siblings import Load, Siblings
+from balsa_control_plane.apiserver.siblings import Load, Siblings
 siblings = Siblings(socket.socket(fileno=int(sys.argv[1])))
 for line in sys.stdin:
     has_store, cpu, connections = line.split()

@@ -9,14 +9,14 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from component_base.transport import frames
-from control_plane.apiserver.messages import BodyTooLarge, Response
-from control_plane.apiserver.server import HTTPServer
-from control_plane.client import channel_frames as wire
-from control_plane.client import channels
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.pool import DOUBT_S, Pool
-from control_plane.client.retry import RetryPolicy
+from balsa_base.transport import frames
+from balsa_control_plane.apiserver.messages import BodyTooLarge, Response
+from balsa_control_plane.apiserver.server import HTTPServer
+from balsa_control_plane.client import channel_frames as wire
+from balsa_control_plane.client import channels
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.pool import DOUBT_S, Pool
+from balsa_control_plane.client.retry import RetryPolicy
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -205,7 +205,7 @@ async def test_a_write_whose_answer_is_lost_is_not_repeated(loss, is_on_channel)
 
 
 async def test_a_server_without_channels_is_asked_once(monkeypatch):
-    monkeypatch.setattr("control_plane.apiserver.http1.connection.PREFACE", b"")
+    monkeypatch.setattr("balsa_control_plane.apiserver.http1.connection.PREFACE", b"")
     opened = []
     monkeypatch.setattr(channels, "Channel", lambda real=channels.Channel: opened.append(1) or real())
     async with serving() as served:

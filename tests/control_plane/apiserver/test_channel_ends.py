@@ -6,15 +6,15 @@ import asyncio
 
 import pytest
 
-from component_base.transport import frames
-from component_base.transport.http_connection import ConnectionLost
-from control_plane.apiserver.balancing import BURST_REQUESTS
-from control_plane.apiserver.channel import ChannelConnection
-from control_plane.apiserver.http1.requests import MAX_HEADERS
-from control_plane.apiserver.messages import Connection, Response
-from control_plane.client import channel_frames as wire
-from control_plane.client import channels
-from control_plane.client.channels import Channel, Channels
+from balsa_base.transport import frames
+from balsa_base.transport.http_connection import ConnectionLost
+from balsa_control_plane.apiserver.balancing import BURST_REQUESTS
+from balsa_control_plane.apiserver.channel import ChannelConnection
+from balsa_control_plane.apiserver.http1.requests import MAX_HEADERS
+from balsa_control_plane.apiserver.messages import Connection, Response
+from balsa_control_plane.client import channel_frames as wire
+from balsa_control_plane.client import channels
+from balsa_control_plane.client.channels import Channel, Channels
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -8,13 +8,13 @@ from typing import Any
 import orjson
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.body import BodyError
-from control_plane.apiserver import codecs
-from control_plane.apiserver.handlers.body import parse_delete_options
-from control_plane.apiserver.messages import JSON, PROTOBUF, YAML
-from control_plane.apiserver.watch_cache.entry import ADDED, Change, Entry
-from control_plane.apiserver.watch_cache.messages import Messages
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.body import BodyError
+from balsa_control_plane.apiserver import codecs
+from balsa_control_plane.apiserver.handlers.body import parse_delete_options
+from balsa_control_plane.apiserver.messages import JSON, PROTOBUF, YAML
+from balsa_control_plane.apiserver.watch_cache.entry import ADDED, Change, Entry
+from balsa_control_plane.apiserver.watch_cache.messages import Messages
 
 MAP = {
     "apiVersion": "v1",

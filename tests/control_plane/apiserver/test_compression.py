@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.apiserver import compression
-from control_plane.apiserver.messages import Connection, Request, Response
-from control_plane.apiserver.turns import TURN_BYTES
+from balsa_control_plane.apiserver import compression
+from balsa_control_plane.apiserver.messages import Connection, Request, Response
+from balsa_control_plane.apiserver.turns import TURN_BYTES
 
 
 @pytest.mark.slow

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.apiserver.admission.chain import AdmissionChain
-from control_plane.apiserver.handlers.delete import COLLECTION_WORKERS
-from control_plane.apiserver.storage.objects import Objects
-from store.client.errors import Unavailable
+from balsa_control_plane.api import errors
+from balsa_control_plane.apiserver.admission.chain import AdmissionChain
+from balsa_control_plane.apiserver.handlers.delete import COLLECTION_WORKERS
+from balsa_control_plane.apiserver.storage.objects import Objects
+from balsa_store.client.errors import Unavailable
 from tests.control_plane.apiserver.local import Local
 
 pytestmark = pytest.mark.costly

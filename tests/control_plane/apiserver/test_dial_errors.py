@@ -9,7 +9,7 @@ import ssl
 import aiohttp
 import pytest
 
-from control_plane.apiserver.dial_errors import describe
+from balsa_control_plane.apiserver.dial_errors import describe
 
 
 async def failure(port):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api import coredns
+from balsa_control_plane.api import coredns
 from tests.control_plane.apiserver.local import Local
 
 pytestmark = pytest.mark.costly

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.local import Local
 
 PATH = "/api/v1/namespaces/default/services"

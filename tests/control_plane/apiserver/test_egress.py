@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.egress import socket_to
+from balsa_control_plane.apiserver.egress import socket_to
 
 pytestmark = pytest.mark.integration
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.egress import ServiceResolver, ready_endpoints
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.egress import ServiceResolver, ready_endpoints
 
 PORTS = [{"name": "a", "port": 80}, {"name": "m", "port": 443}, {"name": "z", "port": 900}]
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.subresources import eviction
+from balsa_control_plane.apiserver.subresources import eviction
 from tests.control_plane.apiserver.local import MERGE, Local
 
 pytestmark = pytest.mark.costly

@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from control_plane.apiserver import tunnels
-from control_plane.client.streams.spdy.frames import Data, FrameReader, FrameWriter, SynStream
+from balsa_control_plane.apiserver import tunnels
+from balsa_control_plane.client.streams.spdy.frames import Data, FrameReader, FrameWriter, SynStream
 from tests.control_plane.apiserver.test_tunnels import Opened, serve
 from tests.control_plane.client.streams.pipes import joined
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import rfc3339
-from control_plane.apiserver.admission.webhooks.errors import denied
-from control_plane.apiserver.authn import token_claims
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.crd.scale import Scale
-from control_plane.apiserver.flowcontrol.demand import DemandStats, Integrator
-from control_plane.apiserver.flowcontrol.estimate import Work, list_work, write_work
-from control_plane.apiserver.handlers.options import parse_resource_version
-from control_plane.apiserver.routes import RequestInfo
-from control_plane.apiserver.storage.encryption.kms_wire import KmsFailed, Sealed
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import rfc3339
+from balsa_control_plane.apiserver.admission.webhooks.errors import denied
+from balsa_control_plane.apiserver.authn import token_claims
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.crd.scale import Scale
+from balsa_control_plane.apiserver.flowcontrol.demand import DemandStats, Integrator
+from balsa_control_plane.apiserver.flowcontrol.estimate import Work, list_work, write_work
+from balsa_control_plane.apiserver.handlers.options import parse_resource_version
+from balsa_control_plane.apiserver.routes import RequestInfo
+from balsa_control_plane.apiserver.storage.encryption.kms_wire import KmsFailed, Sealed
 from tests.support.tables import outcome
 
 

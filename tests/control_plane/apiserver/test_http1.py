@@ -12,12 +12,12 @@ from functools import partial
 import pytest
 import uvloop
 
-from certs import tls
-from certs.ca import CertificateAuthority
-from control_plane.apiserver.http1.connection import HttpConnection, Serving
-from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
-from control_plane.apiserver.messages import BodyTooLarge, Response
-from control_plane.apiserver.server import HTTPServer
+from balsa_certs import tls
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.apiserver.http1.connection import HttpConnection, Serving
+from balsa_control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
+from balsa_control_plane.apiserver.messages import BodyTooLarge, Response
+from balsa_control_plane.apiserver.server import HTTPServer
 from tests.support.waiting import stretched
 
 LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"

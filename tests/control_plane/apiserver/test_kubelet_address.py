@@ -14,13 +14,13 @@ import pytest
 from aiohttp import web
 from cryptography import x509
 
-from certs import tls
-from control_plane.api.errors import StatusError
-from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION
-from control_plane.api.meta import Object
-from control_plane.api.remote_nodes import LocalNodes
-from control_plane.apiserver import kubelet
-from control_plane.apiserver.kubelet import KubeletClient
+from balsa_certs import tls
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.kubelet_port import HOST_PORT_ANNOTATION
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.remote_nodes import LocalNodes
+from balsa_control_plane.apiserver import kubelet
+from balsa_control_plane.apiserver.kubelet import KubeletClient
 from tests.certs.hierarchy import issue
 from tests.support import builders
 

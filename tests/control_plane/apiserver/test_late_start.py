@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from control_plane.apiserver.watch_cache import feed, replay
+from balsa_control_plane.apiserver.watch_cache import feed, replay
 from tests.control_plane.apiserver.local import Local
 from tests.support.tiers import later_cases_slow
 

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import pytest
 
-from control_plane.api import protobuf
+from balsa_control_plane.api import protobuf
 from tests.control_plane.apiserver.harness import Harness
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"

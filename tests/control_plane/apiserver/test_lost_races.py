@@ -8,17 +8,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.api.meta import Object
-from control_plane.apiserver import system_storage
-from control_plane.apiserver.aggregator import availability, controller, registration
-from control_plane.apiserver.aggregator.documents import Known
-from control_plane.apiserver.aggregator.remote import parse
-from control_plane.apiserver.flowcontrol import controller as flowcontrol
-from control_plane.apiserver.handlers import delete, watch
-from control_plane.apiserver.services import kubernetes_service
-from control_plane.apiserver.storage.objects import Changed, Stored
-from control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver import system_storage
+from balsa_control_plane.apiserver.aggregator import availability, controller, registration
+from balsa_control_plane.apiserver.aggregator.documents import Known
+from balsa_control_plane.apiserver.aggregator.remote import parse
+from balsa_control_plane.apiserver.flowcontrol import controller as flowcontrol
+from balsa_control_plane.apiserver.handlers import delete, watch
+from balsa_control_plane.apiserver.services import kubernetes_service
+from balsa_control_plane.apiserver.storage.objects import Changed, Stored
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
 
 API_SERVICE = {
     "metadata": {"name": "v1.g", "resourceVersion": "1"},

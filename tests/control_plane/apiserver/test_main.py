@@ -8,8 +8,8 @@ import socket
 import aiohttp
 import pytest
 
-from control_plane.apiserver.services.kubernetes_service import LEASES
-from store.client.types import prefix_end
+from balsa_control_plane.apiserver.services.kubernetes_service import LEASES
+from balsa_store.client.types import prefix_end
 from tests.control_plane.apiserver.local import Local
 from tests.support.ports import free_port
 from tests.support.waiting import TIMEOUT_S, stretched

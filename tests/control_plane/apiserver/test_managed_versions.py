@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 
 APPLY = {"Content-Type": "application/apply-patch+yaml"}

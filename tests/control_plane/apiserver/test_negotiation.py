@@ -6,9 +6,9 @@ import zlib
 
 import pytest
 
-from control_plane.api import protobuf
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.negotiation import Target, accepts_gzip, gzip, negotiate
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.negotiation import Target, accepts_gzip, gzip, negotiate
 from tests.control_plane.apiserver.harness import Harness
 
 JSON = "application/json"

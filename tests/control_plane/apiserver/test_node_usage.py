@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from control_plane.apiserver import metrics_api, node_usage
-from control_plane.apiserver.node_usage import PodUsage, Usage, read, usage
+from balsa_control_plane.apiserver import metrics_api, node_usage
+from balsa_control_plane.apiserver.node_usage import PodUsage, Usage, read, usage
 
 S = 1_000_000_000
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from control_plane.api import nulls
+from balsa_control_plane.api import nulls
 from tests.control_plane.apiserver.local import Local
 
 ROLES = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles"

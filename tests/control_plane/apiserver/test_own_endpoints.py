@@ -9,11 +9,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.apiserver import bootstrap
-from control_plane.apiserver.services import kubernetes_service
-from control_plane.apiserver.watch_cache.feed import Feed
-from store.client.errors import Unavailable
-from store.client.types import Event, KeyValue
+from balsa_control_plane.apiserver import bootstrap
+from balsa_control_plane.apiserver.services import kubernetes_service
+from balsa_control_plane.apiserver.watch_cache.feed import Feed
+from balsa_store.client.errors import Unavailable
+from balsa_store.client.types import Event, KeyValue
 
 RENEW, READ = "lease_keep_alive", "range"
 

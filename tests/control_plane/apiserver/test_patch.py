@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.simple_objects import config_map, path_of, pod
 

@@ -12,22 +12,22 @@ from types import SimpleNamespace
 import pytest
 from multidict import CIMultiDict
 
-from control_plane.api import errors
-from control_plane.api.registry import Registry
-from control_plane.apiserver import metrics, pipeline
-from control_plane.apiserver.audit.auditor import Auditor, Output
-from control_plane.apiserver.audit.policy import Level, Policy, Verdict
-from control_plane.apiserver.authn.anonymous import AnonymousAuthenticator, AnonymousConfig
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.union import UnionAuthenticator
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.limits import InFlight, Limits
-from control_plane.apiserver.messages import BodyTooLarge, Connection, Response, request_of
-from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES
-from control_plane.apiserver.recording.authors import WORKING
-from control_plane.apiserver.storage.codec import Undecodable
-from store.client import errors as store
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.apiserver import metrics, pipeline
+from balsa_control_plane.apiserver.audit.auditor import Auditor, Output
+from balsa_control_plane.apiserver.audit.policy import Level, Policy, Verdict
+from balsa_control_plane.apiserver.authn.anonymous import AnonymousAuthenticator, AnonymousConfig
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.union import UnionAuthenticator
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.limits import InFlight, Limits
+from balsa_control_plane.apiserver.messages import BodyTooLarge, Connection, Response, request_of
+from balsa_control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES
+from balsa_control_plane.apiserver.recording.authors import WORKING
+from balsa_control_plane.apiserver.storage.codec import Undecodable
+from balsa_store.client import errors as store
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -10,8 +10,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from control_plane.apiserver.html_links import rewritten
-from control_plane.apiserver.proxied_pages import (
+from balsa_control_plane.apiserver.html_links import rewritten
+from balsa_control_plane.apiserver.proxied_pages import (
     MAX_PAGE_BYTES,
     is_page,
     rewritten_link,

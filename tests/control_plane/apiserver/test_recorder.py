@@ -9,10 +9,10 @@ from contextlib import closing, suppress
 
 import pytest
 
-from control_plane.apiserver import config
-from control_plane.apiserver.recording import backlog
-from control_plane.journal import Journal, Kind, Moment, Reference
-from control_plane.journal.catch_up import catch_up
+from balsa_control_plane.apiserver import config
+from balsa_control_plane.apiserver.recording import backlog
+from balsa_control_plane.journal import Journal, Kind, Moment, Reference
+from balsa_control_plane.journal.catch_up import catch_up
 from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.races import CRD, install, schema_with
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, key, write_config

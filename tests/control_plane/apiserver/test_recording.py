@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.apiserver.recording.backlog import BATCH, Backlog
-from control_plane.journal import Journal, Kind, Moment, Reference
-from control_plane.journal.catch_up import catch_up
-from control_plane.journal.notes import Note
+from balsa_control_plane.apiserver.recording.backlog import BATCH, Backlog
+from balsa_control_plane.journal import Journal, Kind, Moment, Reference
+from balsa_control_plane.journal.catch_up import catch_up
+from balsa_control_plane.journal.notes import Note
 from tests.control_plane.apiserver.harness import Harness, stop
 from tests.support.waiting import until
 

@@ -12,22 +12,22 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from certs.kubeconfig import KubeConfig
-from cluster.machines import invitation
-from control_plane.api import machines
-from control_plane.api.errors import StatusError
-from control_plane.api.remote_nodes import LocalNodes
-from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.machine_token import MachineTokenAuthenticator
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.bootstrap.policy import node_rules
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.node import NodeAuthorizer
-from control_plane.apiserver.kubelet import KubeletClient
-from control_plane.apiserver.node_usage import NodeUsages
-from node.machine.nodes import Settings
-from node.network import addresses
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import machines
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.remote_nodes import LocalNodes
+from balsa_control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.machine_token import MachineTokenAuthenticator
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.bootstrap.policy import node_rules
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.node import NodeAuthorizer
+from balsa_control_plane.apiserver.kubelet import KubeletClient
+from balsa_control_plane.apiserver.node_usage import NodeUsages
+from balsa_launcher.machines import invitation
+from balsa_node.machine.nodes import Settings
+from balsa_node.network import addresses
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support import builders

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from control_plane.apiserver.http1.responses import head
-from control_plane.apiserver.messages import Response
+from balsa_control_plane.apiserver.http1.responses import head
+from balsa_control_plane.apiserver.messages import Response
 
 
 def test_no_cache_may_keep_an_answer_unless_it_says_so() -> None:

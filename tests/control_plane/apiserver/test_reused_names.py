@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from aiohttp import web
 
-from certs import tls
-from control_plane.api import namespace_precondition
+from balsa_certs import tls
+from balsa_control_plane.api import namespace_precondition
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.races import CRD, hold_in_webhook, install, replica_of
 from tests.support.ports import free_port

@@ -13,14 +13,14 @@ import pytest
 import yaml
 from aiohttp import web
 
-from certs.errors import Unreadable
-from certs.kubeconfig import KubeConfig
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authn.webhook import WebhookAuthenticator
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.webhook import WebhookAuthorizer
-from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
+from balsa_certs.errors import Unreadable
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authn.webhook import WebhookAuthenticator
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.webhook import WebhookAuthorizer
+from balsa_control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
 from tests.support.tables import awaited
@@ -69,7 +69,7 @@ async def test_how_it_is_trusted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
             {"server": server.url(), "insecure-skip-tls-verify": True},
         ):
             assert await asked(server, kubeconfig(tmp_path / "config", cluster))
-        monkeypatch.setattr("control_plane.apiserver.review_client.ATTEMPTS", 1)
+        monkeypatch.setattr("balsa_control_plane.apiserver.review_client.ATTEMPTS", 1)
         for cluster in ({**trusted, "tls-server-name": "other.example"}, {"server": server.url()}):
             with pytest.raises(ReviewFailed, match="failed to verify certificate"):
                 await asked(server, kubeconfig(tmp_path / "config", cluster))

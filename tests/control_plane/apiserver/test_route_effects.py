@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from control_plane.api.openapi import paths
-from control_plane.api.registry import Registry
-from control_plane.apiserver import config
+from balsa_control_plane.api.openapi import paths
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.apiserver import config
 from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.preparation import server_flags
 from tests.control_plane.apiserver.refused import Site

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.messages import parse_query
-from control_plane.apiserver.routes import RequestInfo, request_info
+from balsa_control_plane.apiserver.messages import parse_query
+from balsa_control_plane.apiserver.routes import RequestInfo, request_info
 from tests.control_plane.apiserver.local import Local
 
 CORE = {"is_resource": True, "version": "v1"}

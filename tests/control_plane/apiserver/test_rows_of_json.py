@@ -5,7 +5,7 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from control_plane.apiserver import tables
+from balsa_control_plane.apiserver import tables
 from tests.control_plane.api import samples
 
 WHEN, NOW_S = "2026-01-01T00:00:00Z", 1_767_229_200.0

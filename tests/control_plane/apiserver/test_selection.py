@@ -4,11 +4,11 @@ import asyncio
 
 import orjson
 
-from control_plane.api import selectors
-from control_plane.apiserver.selection import Selection
-from control_plane.apiserver.turns import TURN_BYTES
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.api import selectors
+from balsa_control_plane.apiserver.selection import Selection
+from balsa_control_plane.apiserver.turns import TURN_BYTES
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
 
 HELM = Selection("", "", selectors.parse_labels("owner=helm"), selectors.parse_fields(""), lambda _: {})
 

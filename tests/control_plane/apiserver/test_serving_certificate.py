@@ -7,8 +7,8 @@ from argparse import Namespace
 import pytest
 from cryptography import x509
 
-from component_base.program.process import FatalError
-from control_plane.apiserver import serving_certificate
+from balsa_base.program.process import FatalError
+from balsa_control_plane.apiserver import serving_certificate
 
 
 def files(**given):

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager, contextmanager
 
 import pytest
 
-from control_plane.apiserver import siblings
-from control_plane.apiserver.siblings import Siblings, StoreMonitor
-from store.client.errors import Unavailable
+from balsa_control_plane.apiserver import siblings
+from balsa_control_plane.apiserver.siblings import Siblings, StoreMonitor
+from balsa_store.client.errors import Unavailable
 from tests.support.waiting import eventually
 
 SIBLING = """

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
-from control_plane.api.meta import Object
-from control_plane.apiserver import main
-from control_plane.apiserver.watch_cache.freshness import CATCH_UP_TIMEOUT_S
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver import main
+from balsa_control_plane.apiserver.watch_cache.freshness import CATCH_UP_TIMEOUT_S
 from tests.control_plane.apiserver.local import Local
 from tests.support import builders
 from tests.support.ports import free_port

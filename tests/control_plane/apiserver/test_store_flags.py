@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from component_base.program.process import FatalError
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.config import Config, config, parser
-from control_plane.apiserver.limits import InFlight, Limits
-from control_plane.apiserver.routes import request_info
+from balsa_base.program.process import FatalError
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.config import Config, config, parser
+from balsa_control_plane.apiserver.limits import InFlight, Limits
+from balsa_control_plane.apiserver.routes import request_info
 
 KEYS = ("--tls-cert-file=a", "--tls-private-key-file=b", "--client-ca-file=c")
 

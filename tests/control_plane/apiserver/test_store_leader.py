@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from component_base.program.ticks import IDLE_S
-from control_plane.apiserver.store_leader import follow_leader
+from balsa_base.program.ticks import IDLE_S
+from balsa_control_plane.apiserver.store_leader import follow_leader
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

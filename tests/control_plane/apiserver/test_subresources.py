@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from certs import tls
-from control_plane.api.meta import Object
+from balsa_certs import tls
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 
 MERGE = {"Content-Type": "application/merge-patch+json"}

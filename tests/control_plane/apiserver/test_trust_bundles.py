@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.local import Local
 
 GROUP = "certificates.k8s.io"

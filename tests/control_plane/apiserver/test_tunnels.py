@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from multidict import CIMultiDict
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver import tunnels
-from control_plane.apiserver.messages import Connection, Request, Response
-from control_plane.apiserver.proxy import Backend, Target, rewritten
-from control_plane.apiserver.subresources.proxy import split_name
-from control_plane.apiserver.tunnels import Tunnels, passed_on
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver import tunnels
+from balsa_control_plane.apiserver.messages import Connection, Request, Response
+from balsa_control_plane.apiserver.proxy import Backend, Target, rewritten
+from balsa_control_plane.apiserver.subresources.proxy import split_name
+from balsa_control_plane.apiserver.tunnels import Tunnels, passed_on
 from tests.control_plane.client.streams.pipes import MemoryDuplex, joined
 from tests.support.waiting import stretched
 

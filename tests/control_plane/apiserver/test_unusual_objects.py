@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 from tests.support.waiting import until
 

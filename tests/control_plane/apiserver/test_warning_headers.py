@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver import warning_headers as bounds
+from balsa_control_plane.apiserver import warning_headers as bounds
 
 
 @pytest.mark.parametrize(

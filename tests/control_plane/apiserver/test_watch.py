@@ -13,9 +13,9 @@ from typing import Any
 import aiohttp
 import pytest
 
-from cluster.bench.etcd import read_bytes
-from control_plane.api import protobuf
-from control_plane.api.meta import Object
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.api.meta import Object
+from balsa_tools.bench.etcd import read_bytes
 from tests.control_plane.apiserver.harness import Harness
 from tests.support.waiting import stretched
 

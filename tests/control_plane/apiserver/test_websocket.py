@@ -8,9 +8,9 @@ from typing import cast
 import pytest
 from multidict import CIMultiDict
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver import websocket
-from control_plane.apiserver.messages import Connection, Request
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver import websocket
+from balsa_control_plane.apiserver.messages import Connection, Request
 
 HANDSHAKE = {
     "Connection": "Upgrade",

@@ -16,8 +16,8 @@ from collections.abc import Callable, Sequence
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
 
 Answer = Callable[[Object], Object]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.cel.errors import EvaluationError
-from control_plane.cel.library.addresses import address, prefix
+from balsa_control_plane.cel.errors import EvaluationError
+from balsa_control_plane.cel.library.addresses import address, prefix
 from tests.support.tables import outcome
 
 SEVEN = "1:2:3:4:5:6:7"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane import cel
-from control_plane.cel import budget as budgets
+from balsa_control_plane import cel
+from balsa_control_plane.cel import budget as budgets
 
 
 def test_a_budget_ends_what_costs_too_much() -> None:
@@ -67,7 +67,7 @@ def test_what_fails_is_paid_for(text: str, cost: int) -> None:
 
 
 def test_patterns_that_are_computed_have_a_bound_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.api.patterns._MAX_STEPS", 5000)
+    monkeypatch.setattr("balsa_control_plane.api.patterns._MAX_STEPS", 5000)
     program = cel.compile_expression(r"a.all(x, 'a'.matches('\\pL|' + x))", {"a": cel.list_of(cel.STRING)})
     assert program.evaluate({"a": ["1"] * 9}) is True
     with pytest.raises(cel.BudgetExceeded):

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.cel.call_costs import cost_of
+from balsa_control_plane.cel.call_costs import cost_of
 
 V4, V6 = SimpleNamespace(cel_size=4), SimpleNamespace(cel_size=16)
 SORT, SLICE = ".sort(list(string))", ".slice(list(<A>), int, int)"

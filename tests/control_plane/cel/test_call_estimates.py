@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.cel import operators
-from control_plane.cel.ast import Ident, Literal
-from control_plane.cel.call_estimates import Argument, Estimate, estimate
-from control_plane.cel.errors import CompileError, Issue
-from control_plane.cel.ranges import UNKNOWN, Range
-from control_plane.cel.types import Type
+from balsa_control_plane.cel import operators
+from balsa_control_plane.cel.ast import Ident, Literal
+from balsa_control_plane.cel.call_estimates import Argument, Estimate, estimate
+from balsa_control_plane.cel.errors import CompileError, Issue
+from balsa_control_plane.cel.ranges import UNKNOWN, Range
+from balsa_control_plane.cel.types import Type
 
 MOST = 2**64 - 1
 STRING, INT = Type("string"), Type("int")

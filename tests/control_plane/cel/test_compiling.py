@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane import cel
+from balsa_control_plane import cel
 
 TYPED = {
     "self": cel.object_of(

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from control_plane import cel
-from control_plane.cel.library import STANDARD
-from control_plane.cel.ranges import MAX
+from balsa_control_plane import cel
+from balsa_control_plane.cel.library import STANDARD
+from balsa_control_plane.cel.ranges import MAX
 
 TEXT_SIZE, NAME_SIZE, COUNT = 100, 20, 10
 FIELD = 2  # v.text

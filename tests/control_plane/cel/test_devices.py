@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane import cel
-from control_plane.cel.devices import compile_selector, is_too_complex
+from balsa_control_plane import cel
+from balsa_control_plane.cel.devices import compile_selector, is_too_complex
 
 TEN = "[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]"
 COMPLEX = [

@@ -11,9 +11,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from control_plane import cel
-from control_plane.cel import operators
-from control_plane.cel.values import KeyedList, SetList
+from balsa_control_plane import cel
+from balsa_control_plane.cel import operators
+from balsa_control_plane.cel.values import KeyedList, SetList
 
 LINES = r"""
 9223372036854775806 + 1 == 9223372036854775807 && -9223372036854775807 - 1 < 0

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane import cel
+from balsa_control_plane import cel
 
 OBJECT = {
     "name": "web",

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane import cel
-from control_plane.cel.policies.expressions import Expression, Failed, OutOfBudget
+from balsa_control_plane import cel
+from balsa_control_plane.cel.policies.expressions import Expression, Failed, OutOfBudget
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.cel.policies import type_checking as checking
-from control_plane.cel.policies.type_checking import Checked
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.cel.policies import type_checking as checking
+from balsa_control_plane.cel.policies.type_checking import Checked
 
 COMPONENTS: Object = {
     "Deployment": {

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from control_plane.client.attention import SETTLING_S, Attention
-from control_plane.client.errors import NotLeading
-from control_plane.client.fence import FencedTransport
-from control_plane.client.gvr import PODS
+from balsa_control_plane.client.attention import SETTLING_S, Attention
+from balsa_control_plane.client.errors import NotLeading
+from balsa_control_plane.client.fence import FencedTransport
+from balsa_control_plane.client.gvr import PODS
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.client.blocking import discovery, manifests
+from balsa_control_plane.client.blocking import discovery, manifests
 
 
 def test_both_forms_of_discovery_give_the_same_kind() -> None:

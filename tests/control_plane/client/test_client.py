@@ -8,12 +8,12 @@ from contextlib import aclosing
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.errors import ConnectionFailed, NotSent
-from control_plane.client.gvr import CONFIGMAPS, DEPLOYMENTS, GVR, NODES, PODS
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.errors import ConnectionFailed, NotSent
+from balsa_control_plane.client.gvr import CONFIGMAPS, DEPLOYMENTS, GVR, NODES, PODS
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 

@@ -6,9 +6,9 @@ from http import HTTPStatus
 
 import pytest
 
-from control_plane.client.retry import RetryPolicy
-from control_plane.client.status import status_error
-from control_plane.client.types import Response
+from balsa_control_plane.client.retry import RetryPolicy
+from balsa_control_plane.client.status import status_error
+from balsa_control_plane.client.types import Response
 
 NAMED_AS_IN_HTTP = (400, 401, 403, 404, 405, 406, 409, 410, 415, 429, 503)
 OTHERWISE = {413: "RequestEntityTooLarge", 422: "Invalid", 504: "Timeout"}

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client import events
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.event_correlator import EventCorrelator
-from control_plane.client.events import NORMAL, WARNING, EventRecorder
-from control_plane.client.gvr import EVENTS
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import events
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.event_correlator import EventCorrelator
+from balsa_control_plane.client.events import NORMAL, WARNING, EventRecorder
+from balsa_control_plane.client.gvr import EVENTS
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
 

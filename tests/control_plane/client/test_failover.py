@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import web
 
-from certs.kubeconfig import KubeConfig
-from control_plane.client import failover
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.transport import HttpTransport, TokenSource
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.client import failover
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.transport import HttpTransport, TokenSource
 from tests.support.waiting import eventually
 
 

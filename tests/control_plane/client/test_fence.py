@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.client.errors import NotLeading
-from control_plane.client.fence import FencedTransport
-from control_plane.client.types import Response
+from balsa_control_plane.client.errors import NotLeading
+from balsa_control_plane.client.fence import FencedTransport
+from balsa_control_plane.client.types import Response
 
 READS, WRITES = ["GET", "HEAD"], ["POST", "PUT", "PATCH", "DELETE"]
 

@@ -8,13 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client import watch
-from control_plane.client.client import Client
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import CONFIGMAPS, PODS
-from control_plane.client.informer import MISSING_API_RETRY_S, Informer, InformerFactory
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import watch
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import CONFIGMAPS, PODS
+from balsa_control_plane.client.informer import MISSING_API_RETRY_S, Informer, InformerFactory
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
 from tests.support.tiers import later_cases_slow

@@ -7,9 +7,9 @@ from contextlib import suppress
 
 import pytest
 
-from control_plane.client.errors import ConnectionFailed, LeadershipLost
-from control_plane.client.gvr import LEASES
-from control_plane.client.leader_election import LeaderElector
+from balsa_control_plane.client.errors import ConnectionFailed, LeadershipLost
+from balsa_control_plane.client.gvr import LEASES
+from balsa_control_plane.client.leader_election import LeaderElector
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 

@@ -6,16 +6,16 @@ import asyncio
 
 import pytest
 
-from control_plane.api import fencing_token
-from control_plane.client.errors import LeadershipLost, NotLeading
-from control_plane.client.events import EventRecorder
-from control_plane.client.fence import LEADING, FencedTransport, confirm_term
-from control_plane.client.gvr import CONFIGMAPS, LEASES
-from control_plane.client.leader_flags import elector_from, release_for_dead
-from control_plane.client.types import Response
-from control_plane.scheduler import config
-from control_plane.scheduler.main import parser
-from control_plane.scheduler.scheduler import Scheduler
+from balsa_control_plane.api import fencing_token
+from balsa_control_plane.client.errors import LeadershipLost, NotLeading
+from balsa_control_plane.client.events import EventRecorder
+from balsa_control_plane.client.fence import LEADING, FencedTransport, confirm_term
+from balsa_control_plane.client.gvr import CONFIGMAPS, LEASES
+from balsa_control_plane.client.leader_flags import elector_from, release_for_dead
+from balsa_control_plane.client.types import Response
+from balsa_control_plane.scheduler import config
+from balsa_control_plane.scheduler.main import parser
+from balsa_control_plane.scheduler.scheduler import Scheduler
 from tests.control_plane.fakeapi import FakeApi
 from tests.support import builders
 

@@ -8,10 +8,10 @@ from contextlib import suppress
 
 import pytest
 
-from control_plane.client.errors import LeadershipLost
-from control_plane.client.gvr import LEASES
-from control_plane.client.leader_election import LeaderElector, Restart
-from control_plane.client.types import BOOKMARK, Response, WatchEvent
+from balsa_control_plane.client.errors import LeadershipLost
+from balsa_control_plane.client.gvr import LEASES
+from balsa_control_plane.client.leader_election import LeaderElector, Restart
+from balsa_control_plane.client.types import BOOKMARK, Response, WatchEvent
 from tests.control_plane.fakeapi import FakeApi
 from tests.support import builders
 

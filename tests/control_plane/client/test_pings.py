@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from control_plane.apiserver.http1 import connection
-from control_plane.apiserver.messages import Response
-from control_plane.client.channel_frames import PING
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.pings import Pings
-from control_plane.client.transport import HttpTransport, TokenSource
+from balsa_control_plane.apiserver.http1 import connection
+from balsa_control_plane.apiserver.messages import Response
+from balsa_control_plane.client.channel_frames import PING
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.pings import Pings
+from balsa_control_plane.client.transport import HttpTransport, TokenSource
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -71,7 +71,7 @@ async def servers():
 
 @pytest.fixture(autouse=True)
 def _idle_machine(monkeypatch):
-    monkeypatch.setattr("component_base.program.overload.slowdown", lambda: 1.0)
+    monkeypatch.setattr("balsa_base.program.overload.slowdown", lambda: 1.0)
 
 
 def stop_reading(connections):

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from prometheus_client import REGISTRY
 
-from control_plane.client.workqueue import WorkQueue
+from balsa_control_plane.client.workqueue import WorkQueue
 
 
 async def test_a_named_queue_is_measured() -> None:

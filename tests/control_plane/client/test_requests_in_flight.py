@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from control_plane.client import pool
-from control_plane.client.client import Client
-from control_plane.client.transport import HttpTransport, TokenSource
+from balsa_control_plane.client import pool
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.transport import HttpTransport, TokenSource
 
 
 @pytest.mark.parametrize(("asked", "expected"), [(0, pool.MAX_REQUESTS_IN_FLIGHT), (200, 200)])

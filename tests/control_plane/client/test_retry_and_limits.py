@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.backoff import Backoff
-from control_plane.client.errors import ConnectionFailed, NotLeading, NotSent
-from control_plane.client.event_correlator import COMBINED_PREFIX, EventCorrelator
-from control_plane.client.retry import RetryPolicy
-from control_plane.client.status import status_error
-from control_plane.client.types import Response
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.backoff import Backoff
+from balsa_control_plane.client.errors import ConnectionFailed, NotLeading, NotSent
+from balsa_control_plane.client.event_correlator import COMBINED_PREFIX, EventCorrelator
+from balsa_control_plane.client.retry import RetryPolicy
+from balsa_control_plane.client.status import status_error
+from balsa_control_plane.client.types import Response
 
 
 @pytest.mark.parametrize(("drawn", "share"), [(0.0, 0.5), (0.5, 0.75), (1.0, 1.0)])
@@ -108,7 +108,7 @@ def test_after_25_events_one_more_passes_every_five_minutes(pause_s: float, more
 
 
 def test_the_least_recently_seen_event_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.client.event_correlator.MAX_REMEMBERED", 2)
+    monkeypatch.setattr("balsa_control_plane.client.event_correlator.MAX_REMEMBERED", 2)
     correlator = EventCorrelator()
     assert [correlator.correlate(event("m", name), 0).event.get("count", 1) for name in "abacab"] == [
         1,

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import grpc
 
-from component_base.transport.unix_sockets import short_address
-from control_plane.client import rpc
+from balsa_base.transport.unix_sockets import short_address
+from balsa_control_plane.client import rpc
 
 
 async def test_a_driver_that_greets_late_is_reached(tmp_path):

@@ -6,10 +6,10 @@ import random
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.client.gvr import POD_DISRUPTION_BUDGETS, PODS
-from control_plane.client.informer import InformerFactory
-from control_plane.client.selector_index import LabelIndex, SelectorIndex, of_label_selector
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import POD_DISRUPTION_BUDGETS, PODS
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_control_plane.client.selector_index import LabelIndex, SelectorIndex, of_label_selector
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import settle
 

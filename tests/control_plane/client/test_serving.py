@@ -9,12 +9,12 @@ import socket
 import aiohttp
 import pytest
 
-from certs import client_ca
-from certs.ca import CertificateAuthority
-from certs.tls import client_context
-from component_base.program.flags import Parser
-from component_base.program.process import FatalError
-from control_plane.client import serving
+from balsa_base.program.flags import Parser
+from balsa_base.program.process import FatalError
+from balsa_certs import client_ca
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.tls import client_context
+from balsa_control_plane.client import serving
 from tests.support.ports import free_port
 
 

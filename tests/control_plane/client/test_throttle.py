@@ -1,6 +1,6 @@
 """The token bucket of `--kube-api-qps` and `--kube-api-burst`."""
 
-from control_plane.client.throttle import TokenBucket
+from balsa_control_plane.client.throttle import TokenBucket
 from tests.control_plane.virtual_clock import VirtualClock
 
 

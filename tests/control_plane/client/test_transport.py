@@ -10,15 +10,15 @@ import orjson
 import pytest
 from aiohttp import web
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from certs.tls import server_context
-from control_plane.api.errors import StatusError
-from control_plane.client import pool, renewal, watch
-from control_plane.client.client import Client
-from control_plane.client.errors import ConnectionFailed, NotSent
-from control_plane.client.gvr import CONFIGMAPS
-from control_plane.client.transport import HttpTransport, TokenSource
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_certs.tls import server_context
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.client import pool, renewal, watch
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.errors import ConnectionFailed, NotSent
+from balsa_control_plane.client.gvr import CONFIGMAPS
+from balsa_control_plane.client.transport import HttpTransport, TokenSource
 from tests.support.waiting import eventually, stretched
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]

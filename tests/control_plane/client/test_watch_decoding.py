@@ -5,7 +5,7 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from control_plane.client.watch import _without_managed_fields
+from balsa_control_plane.client.watch import _without_managed_fields
 
 FIELDS = [{"manager": "a]", "fieldsV1": {"f:spec": {'k:{"name":"c"}': {}}}}]
 OWN = {"name": "p", "managedFields": FIELDS}

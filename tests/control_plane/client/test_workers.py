@@ -7,11 +7,11 @@ import logging
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.client import workers
-from control_plane.client.errors import ConnectionFailed, NotLeading
-from control_plane.client.workers import run_workers
-from control_plane.client.workqueue import WorkQueue
+from balsa_control_plane.api import errors
+from balsa_control_plane.client import workers
+from balsa_control_plane.client.errors import ConnectionFailed, NotLeading
+from balsa_control_plane.client.workers import run_workers
+from balsa_control_plane.client.workqueue import WorkQueue
 from tests.control_plane.virtual_clock import VirtualClock
 
 WHY = "exceeded quota: q, requested: pods=1"

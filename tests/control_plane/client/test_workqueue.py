@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from control_plane.client.errors import ShutDown
-from control_plane.client.workers import run_workers
-from control_plane.client.workqueue import WorkQueue
+from balsa_control_plane.client.errors import ShutDown
+from balsa_control_plane.client.workers import run_workers
+from balsa_control_plane.client.workqueue import WorkQueue
 from tests.control_plane.virtual_clock import VirtualClock, settle
 
 

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.client.gvr import EVENTS, NODES
-from control_plane.controllers.context import Context, Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.manager import Manager
+from balsa_control_plane.client.gvr import EVENTS, NODES
+from balsa_control_plane.controllers.context import Context, Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
 

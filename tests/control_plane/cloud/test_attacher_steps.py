@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CSI_NODES,
     PERSISTENT_VOLUMES,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.client.rpc import CallFailed
-from control_plane.cloud.volumes.attacher import VolumeAttachmentController
-from control_plane.cloud.volumes.driver import BUSY_RETRY_S
+from balsa_control_plane.client.rpc import CallFailed
+from balsa_control_plane.cloud.volumes.attacher import VolumeAttachmentController
+from balsa_control_plane.cloud.volumes.driver import BUSY_RETRY_S
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 
 FINALIZER = "external-attacher/disk-example"

@@ -9,14 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api import lost_volumes
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
-from control_plane.cloud.local import tree_copy
-from control_plane.cloud.local.tree_copy import Drafts
-from control_plane.cloud.provider import CloudError
-from control_plane.cloud.volumes.local_clones import LocalCloneController
-from control_plane.controllers.volumes import claims, local_path
+from balsa_control_plane.api import lost_volumes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    STORAGE_CLASSES,
+)
+from balsa_control_plane.cloud.local import tree_copy
+from balsa_control_plane.cloud.local.tree_copy import Drafts
+from balsa_control_plane.cloud.provider import CloudError
+from balsa_control_plane.cloud.volumes.local_clones import LocalCloneController
+from balsa_control_plane.controllers.volumes import claims, local_path
 from tests.control_plane.controllers.objects import node
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 from tests.support import privileges

@@ -14,8 +14,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.client.csi_messages import CSI
-from control_plane.client.gvr import (
+from balsa_control_plane.client.csi_messages import CSI
+from balsa_control_plane.client.gvr import (
     CSI_NODES,
     GVR,
     NODES,
@@ -24,18 +24,18 @@ from control_plane.client.gvr import (
     STORAGE_CLASSES,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.client.rpc import CallFailed, Connection
-from control_plane.cloud.csi import server
-from control_plane.cloud.local import fencing, mounts
-from control_plane.cloud.local.disk_driver import NAME, DiskDriver
-from control_plane.cloud.local.disks import Disks, NoDisk
-from control_plane.cloud.local.state import Fault, Faults, State, StateFile, save
-from control_plane.cloud.volumes import plan
-from control_plane.cloud.volumes.attacher import VolumeAttachmentController
-from control_plane.cloud.volumes.driver import RETRY_S, DriverClient
-from control_plane.cloud.volumes.keeper import DriverKeeper
-from control_plane.cloud.volumes.provisioner import VolumeController
-from control_plane.controllers.volumes import claims
+from balsa_control_plane.client.rpc import CallFailed, Connection
+from balsa_control_plane.cloud.csi import server
+from balsa_control_plane.cloud.local import fencing, mounts
+from balsa_control_plane.cloud.local.disk_driver import NAME, DiskDriver
+from balsa_control_plane.cloud.local.disks import Disks, NoDisk
+from balsa_control_plane.cloud.local.state import Fault, Faults, State, StateFile, save
+from balsa_control_plane.cloud.volumes import plan
+from balsa_control_plane.cloud.volumes.attacher import VolumeAttachmentController
+from balsa_control_plane.cloud.volumes.driver import RETRY_S, DriverClient
+from balsa_control_plane.cloud.volumes.keeper import DriverKeeper
+from balsa_control_plane.cloud.volumes.provisioner import VolumeController
+from balsa_control_plane.controllers.volumes import claims
 from tests.support.waiting import stretched
 
 GIB = 1 << 30

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from control_plane.cloud.local import fencing, mounts
+from balsa_control_plane.cloud.local import fencing, mounts
 from tests.support import privileges
 
 pytestmark = [
@@ -19,7 +19,7 @@ pytestmark = [
 CONTAINER = """
 import ctypes, os, sys
 from pathlib import Path
-from control_plane.cloud.local import mounts
+from balsa_control_plane.cloud.local import mounts
 
 statement, *paths = sys.argv[1:]
 assert mounts.separate()

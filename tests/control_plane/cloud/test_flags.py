@@ -6,7 +6,7 @@ from ipaddress import ip_network
 
 import pytest
 
-from control_plane.cloud import flags
+from balsa_control_plane.cloud import flags
 
 
 def parsed(word: str):

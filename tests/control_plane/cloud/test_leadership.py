@@ -7,16 +7,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.api import fencing_token
-from control_plane.client import fence
-from control_plane.client.errors import NotLeading
-from control_plane.client.gvr import LEASES
-from control_plane.cloud import main
-from control_plane.cloud.local.instances import LocalInstances
-from control_plane.cloud.local.state import StateFile
-from control_plane.cloud.provider import Route
-from control_plane.cloud.route import STRAY_S, RouteController
-from control_plane.cloud.volumes.driver import DriverClient
+from balsa_control_plane.api import fencing_token
+from balsa_control_plane.client import fence
+from balsa_control_plane.client.errors import NotLeading
+from balsa_control_plane.client.gvr import LEASES
+from balsa_control_plane.cloud import main
+from balsa_control_plane.cloud.local.instances import LocalInstances
+from balsa_control_plane.cloud.local.state import StateFile
+from balsa_control_plane.cloud.provider import Route
+from balsa_control_plane.cloud.route import STRAY_S, RouteController
+from balsa_control_plane.cloud.volumes.driver import DriverClient
 
 
 def lead(sky, *, is_deposed):

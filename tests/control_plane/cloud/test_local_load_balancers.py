@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.protocols import FORWARDED
-from control_plane.cloud.local import load_balancers as local
-from control_plane.cloud.local.load_balancers import LocalLoadBalancers
-from control_plane.cloud.provider import CloudError, ImplementedElsewhere
+from balsa_control_plane.api.protocols import FORWARDED
+from balsa_control_plane.cloud.local import load_balancers as local
+from balsa_control_plane.cloud.local.load_balancers import LocalLoadBalancers
+from balsa_control_plane.cloud.provider import CloudError, ImplementedElsewhere
 
 RANGE = IPv4Network("127.7.0.0/29")  # .1 to .6
 Port = tuple[int, str]

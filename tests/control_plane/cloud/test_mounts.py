@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.cloud.local import mounts
-from control_plane.cloud.volumes import plan
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.cloud.local import mounts
+from balsa_control_plane.cloud.volumes import plan
 from tests.control_plane.controllers.stepping import DELETING, changed, object_named
 from tests.support.tables import parsed
 

@@ -9,8 +9,8 @@ import pytest
 from pyroute2.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
-from control_plane.cloud.local import routes
-from control_plane.cloud.provider import CloudError, Route
+from balsa_control_plane.cloud.local import routes
+from balsa_control_plane.cloud.provider import CloudError, Route
 
 DONE = struct.pack("=IHHIIi", 20, 3, 0, 1, 0, 0)
 

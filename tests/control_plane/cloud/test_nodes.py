@@ -9,15 +9,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.client.gvr import NODES, PODS
-from control_plane.cloud.local import state
-from control_plane.cloud.local.instances import LocalInstances
-from control_plane.cloud.local.state import DELETED, STOPPED, State, StateFile
-from control_plane.cloud.names import INSTANCE_TYPE, REGION, SHUTDOWN, UNINITIALIZED, ZONE
-from control_plane.cloud.node import CloudNodeController, addresses, initialized
-from control_plane.cloud.node_lifecycle import CloudNodeLifecycleController
-from control_plane.cloud.provider import Instance
-from control_plane.controllers.context import Context
+from balsa_control_plane.client.gvr import NODES, PODS
+from balsa_control_plane.cloud.local import state
+from balsa_control_plane.cloud.local.instances import LocalInstances
+from balsa_control_plane.cloud.local.state import DELETED, STOPPED, State, StateFile
+from balsa_control_plane.cloud.names import INSTANCE_TYPE, REGION, SHUTDOWN, UNINITIALIZED, ZONE
+from balsa_control_plane.cloud.node import CloudNodeController, addresses, initialized
+from balsa_control_plane.cloud.node_lifecycle import CloudNodeLifecycleController
+from balsa_control_plane.cloud.provider import Instance
+from balsa_control_plane.controllers.context import Context
 from tests.control_plane.controllers.stepping import Stepper, object_named
 
 TAINT = {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"}

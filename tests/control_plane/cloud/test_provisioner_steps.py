@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CSI_NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     STORAGE_CLASSES,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.client.rpc import CallFailed
-from control_plane.cloud.volumes import plan
-from control_plane.cloud.volumes.provisioner import VolumeController
-from control_plane.controllers.volumes import claims
+from balsa_control_plane.client.rpc import CallFailed
+from balsa_control_plane.cloud.volumes import plan
+from balsa_control_plane.cloud.volumes.provisioner import VolumeController
+from balsa_control_plane.controllers.volumes import claims
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 
 CLAIMS, VOLUMES = PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from control_plane.api import meta
-from control_plane.client.gvr import NODES, PODS, SERVICES
-from control_plane.cloud.node_lifecycle import CloudNodeLifecycleController
-from control_plane.cloud.provider import Balancer
-from control_plane.cloud.service import FINALIZER, ServiceController
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import NODES, PODS, SERVICES
+from balsa_control_plane.cloud.node_lifecycle import CloudNodeLifecycleController
+from balsa_control_plane.cloud.provider import Balancer
+from balsa_control_plane.cloud.service import FINALIZER, ServiceController
 from tests.control_plane.controllers.stepping import Stepper, object_named
 
 

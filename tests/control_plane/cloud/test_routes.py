@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.cloud.local.instances import LocalInstances
-from control_plane.cloud.local.routes import LocalRoutes
-from control_plane.cloud.local.state import StateFile
-from control_plane.cloud.provider import CloudError, Route
-from control_plane.cloud.route import STRAY_S, RouteController
-from node.network.fabric import Fabric
+from balsa_control_plane.cloud.local.instances import LocalInstances
+from balsa_control_plane.cloud.local.routes import LocalRoutes
+from balsa_control_plane.cloud.local.state import StateFile
+from balsa_control_plane.cloud.provider import CloudError, Route
+from balsa_control_plane.cloud.route import STRAY_S, RouteController
+from balsa_node.network.fabric import Fabric
 from tests.node.conftest import fabric
 
 CLUSTER = [ip_network("10.244.0.0/16"), ip_network("fd00:10:244::/56")]

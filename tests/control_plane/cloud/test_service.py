@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.client.gvr import EVENTS, SERVICES
-from control_plane.cloud.local.load_balancers import LocalLoadBalancers
-from control_plane.cloud.provider import Balancer, CloudError, ImplementedElsewhere
-from control_plane.cloud.service import FINALIZER, RETRY_S, ServiceController
-from control_plane.controllers.context import Options
-from control_plane.controllers.manager import Manager
+from balsa_control_plane.client.gvr import EVENTS, SERVICES
+from balsa_control_plane.cloud.local.load_balancers import LocalLoadBalancers
+from balsa_control_plane.cloud.provider import Balancer, CloudError, ImplementedElsewhere
+from balsa_control_plane.cloud.service import FINALIZER, RETRY_S, ServiceController
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.manager import Manager
 from tests.control_plane.controllers.stepping import Stepper, object_named
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
-from control_plane.cloud.names import ZONE
-from control_plane.cloud.node import moved
-from control_plane.cloud.provider import Instance
+from balsa_control_plane.cloud.names import ZONE
+from balsa_control_plane.cloud.node import moved
+from balsa_control_plane.cloud.provider import Instance
 
 
 def zone_after(label: str, *zones: str) -> str:

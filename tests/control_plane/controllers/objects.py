@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api.meta import Object, rfc3339
+from balsa_control_plane.api.meta import Object, rfc3339
 from tests.support.tables import parsed
 
 NOW = 1_700_000_000.0

@@ -13,7 +13,7 @@ from tests.control_plane.apiserver.harness import Harness, stop
 @contextmanager
 def controller_manager(api: Harness, controllers: str, *flags: str) -> Iterator[None]:
     command = [
-        sys.executable, "-m", "cluster.cli", "controller-manager", "--leader-elect=false",
+        sys.executable, "-m", "balsa_cluster", "controller-manager", "--leader-elect=false",
         f"--kubeconfig={api.directory / 'pki' / 'admin.kubeconfig'}",
         f"--controllers={controllers}",
         "--use-service-account-credentials=false",

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from control_plane.client.gvr import EVENTS, GVR
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.main import Manager
+from balsa_control_plane.client.gvr import EVENTS, GVR
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.main import Manager
 from tests.control_plane.fakeapi import server
 from tests.control_plane.virtual_clock import VirtualClock
 

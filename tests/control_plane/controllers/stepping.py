@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.gvr import GVR
-from control_plane.client.informer import InformerFactory
-from control_plane.controllers.context import Context, Options
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import GVR
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_control_plane.controllers.context import Context, Options
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.running import World
 from tests.control_plane.fakeapi.merging import merge

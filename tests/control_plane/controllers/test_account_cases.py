@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from control_plane.api import meta
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import (
     CERTIFICATE_SIGNING_REQUESTS,
     CONFIGMAPS,
     NAMESPACES,
@@ -14,9 +14,9 @@ from control_plane.client.gvr import (
     SERVICE_ACCOUNTS,
     SUBJECT_ACCESS_REVIEWS,
 )
-from control_plane.controllers import root_ca, serviceaccount_token
-from control_plane.controllers.certificates import CertificateApprover, cleaner, request
-from control_plane.controllers.clusterrole_aggregation import aggregate
+from balsa_control_plane.controllers import root_ca, serviceaccount_token
+from balsa_control_plane.controllers.certificates import CertificateApprover, cleaner, request
+from balsa_control_plane.controllers.clusterrole_aggregation import aggregate
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.stepping import Stepper, at, object_named
 from tests.control_plane.controllers.test_certificates import CLIENT_USAGES, pkcs10

@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import errors, meta
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import (
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import (
     CSI_DRIVERS,
     EVENTS,
     NODES,
@@ -23,9 +23,9 @@ from control_plane.client.gvr import (
     PODS,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.controllers.context import Options
-from control_plane.controllers.main import Manager
-from control_plane.controllers.volumes import AttachDetachController, attachments
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.volumes import AttachDetachController, attachments
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.objects import node as any_node
 from tests.control_plane.controllers.objects import pod as any_pod

@@ -2,16 +2,16 @@
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import (
+from balsa_control_plane.api import errors
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.controllers.volumes import AttachDetachController, attachments
+from balsa_control_plane.controllers.volumes import AttachDetachController, attachments
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.controllers.stepping import Stepper, changed, object_named
 

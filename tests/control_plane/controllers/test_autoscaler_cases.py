@@ -5,11 +5,11 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import HORIZONTAL_POD_AUTOSCALERS, PODS
-from control_plane.controllers.podautoscaler import behavior, sources
-from control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import HORIZONTAL_POD_AUTOSCALERS, PODS
+from balsa_control_plane.controllers.podautoscaler import behavior, sources
+from balsa_control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
 from tests.control_plane.controllers.objects import NOW, pod
 from tests.control_plane.controllers.stepping import Stepper, changed, object_named
 from tests.control_plane.controllers.test_autoscaler_steps import (

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     DEPLOYMENTS,
     HORIZONTAL_POD_AUTOSCALERS,
     NAMESPACES,
     PODS,
     SERVICES,
 )
-from control_plane.controllers.podautoscaler import conditions, replicas, sources
-from control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
-from control_plane.controllers.podautoscaler.replicas import Proposal, Tolerances
-from control_plane.controllers.podautoscaler.samples import MetricError, Sample
+from balsa_control_plane.controllers.podautoscaler import conditions, replicas, sources
+from balsa_control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
+from balsa_control_plane.controllers.podautoscaler.replicas import Proposal, Tolerances
+from balsa_control_plane.controllers.podautoscaler.samples import MetricError, Sample
 from tests.control_plane.controllers.objects import NOW, owner, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, object_named
 from tests.support.tables import outcome, parsed

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import cron_schedule as schedule
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import cron_schedule as schedule
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CRON_JOBS,
     JOBS,
     PODS,
 )
-from control_plane.controllers.cronjob import plan as cron
-from control_plane.controllers.cronjob.loop import CronJobController
-from control_plane.controllers.expectations import RECHECK_S
-from control_plane.controllers.job.counting import FINALIZER
-from control_plane.controllers.job.loop import JobController
-from control_plane.controllers.job.per_index import INDEX
-from control_plane.controllers.ttl_after_finished import TTLAfterFinishedController
+from balsa_control_plane.controllers.cronjob import plan as cron
+from balsa_control_plane.controllers.cronjob.loop import CronJobController
+from balsa_control_plane.controllers.expectations import RECHECK_S
+from balsa_control_plane.controllers.job.counting import FINALIZER
+from balsa_control_plane.controllers.job.loop import JobController
+from balsa_control_plane.controllers.job.per_index import INDEX
+from balsa_control_plane.controllers.ttl_after_finished import TTLAfterFinishedController
 from tests.control_plane.controllers.objects import NOW, TEMPLATE, owner, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
 

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.gvr import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import (
     DEPLOYMENTS,
     ENDPOINTS,
     JOBS,
@@ -18,14 +18,14 @@ from control_plane.client.gvr import (
     REPLICA_SETS,
     SERVICES,
 )
-from control_plane.controllers import teardown
-from control_plane.controllers.context import Options
-from control_plane.controllers.deployment import DeploymentController
-from control_plane.controllers.endpoints import EndpointsController
-from control_plane.controllers.endpointslice import EndpointSliceController
-from control_plane.controllers.job import JobController
-from control_plane.controllers.manager import Manager
-from control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.controllers import teardown
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.deployment import DeploymentController
+from balsa_control_plane.controllers.endpoints import EndpointsController
+from balsa_control_plane.controllers.endpointslice import EndpointSliceController
+from balsa_control_plane.controllers.job import JobController
+from balsa_control_plane.controllers.manager import Manager
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
 from tests.control_plane.controllers.objects import node, owner, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named

@@ -9,11 +9,16 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from certs.ca import CLIENT, CertificateAuthority
-from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS as REQUESTS
-from control_plane.controllers.certificates import CertificateApprover, CertificateSigner, approver, signing
-from control_plane.controllers.certificates import request as requests
-from control_plane.controllers.certificates.request import KUBELET_CLIENT, KUBELET_SERVING, Subject
+from balsa_certs.ca import CLIENT, CertificateAuthority
+from balsa_control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS as REQUESTS
+from balsa_control_plane.controllers.certificates import (
+    CertificateApprover,
+    CertificateSigner,
+    approver,
+    signing,
+)
+from balsa_control_plane.controllers.certificates import request as requests
+from balsa_control_plane.controllers.certificates.request import KUBELET_CLIENT, KUBELET_SERVING, Subject
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed
 from tests.control_plane.controllers.test_certificates import (
     CLIENT_USAGES,

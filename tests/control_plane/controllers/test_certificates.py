@@ -18,22 +18,27 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from certs.ca import CertificateAuthority
-from certs.token_keys import pyjwt_key
-from control_plane.api.meta import Object, rfc3339
-from control_plane.client.gvr import (
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.token_keys import pyjwt_key
+from balsa_control_plane.api.meta import Object, rfc3339
+from balsa_control_plane.client.gvr import (
     CERTIFICATE_SIGNING_REQUESTS,
     CONFIGMAPS,
     SECRETS,
     SERVICE_ACCOUNTS,
 )
-from control_plane.controllers import bootstrap_tokens
-from control_plane.controllers.certificates import CertificateCleaner, CertificateSigner, approver, cleaner
-from control_plane.controllers.certificates import request as requests
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.main import Manager
-from control_plane.controllers.serviceaccount_token import ServiceAccountTokenController
+from balsa_control_plane.controllers import bootstrap_tokens
+from balsa_control_plane.controllers.certificates import (
+    CertificateCleaner,
+    CertificateSigner,
+    approver,
+    cleaner,
+)
+from balsa_control_plane.controllers.certificates import request as requests
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.serviceaccount_token import ServiceAccountTokenController
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock

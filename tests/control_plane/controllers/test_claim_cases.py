@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import (
     DEVICE_TAINT_RULES,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -16,10 +16,10 @@ from control_plane.client.gvr import (
     RESOURCE_SLICES,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.controllers.device_taint_eviction import DeviceTaintEvictionController
-from control_plane.controllers.device_taint_eviction.plan import Source, eviction
-from control_plane.controllers.resourceclaim import ResourceClaimController, plan
-from control_plane.controllers.volumes import AttachDetachController
+from balsa_control_plane.controllers.device_taint_eviction import DeviceTaintEvictionController
+from balsa_control_plane.controllers.device_taint_eviction.plan import Source, eviction
+from balsa_control_plane.controllers.resourceclaim import ResourceClaimController, plan
+from balsa_control_plane.controllers.volumes import AttachDetachController
 from tests.control_plane.controllers import test_attach_detach as disks
 from tests.control_plane.controllers import test_device_taints as taints
 from tests.control_plane.controllers.objects import NOW

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import GVR, JOBS, NAMESPACES, NODES, PODS, SECRETS
-from control_plane.controllers import pod_gc
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
-from control_plane.controllers.namespace import NamespaceController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import GVR, JOBS, NAMESPACES, NODES, PODS, SECRETS
+from balsa_control_plane.controllers import pod_gc
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.controllers.namespace import NamespaceController
 from tests.control_plane.controllers.objects import node, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 from tests.control_plane.controllers.test_garbage_steps import VERBS, job, watching

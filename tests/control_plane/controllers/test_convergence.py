@@ -11,14 +11,14 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import DEPLOYMENTS, PODS, REPLICA_SETS
-from control_plane.controllers.context import Options
-from control_plane.controllers.deployment import DeploymentController
-from control_plane.controllers.main import Manager
-from control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import DEPLOYMENTS, PODS, REPLICA_SETS
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.deployment import DeploymentController
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
 from tests.control_plane.controllers.objects import with_image
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from control_plane.api import meta
-from control_plane.controllers.credentials import AccountToken
+from balsa_control_plane.api import meta
+from balsa_control_plane.controllers.credentials import AccountToken
 from tests.control_plane.virtual_clock import VirtualClock
 
 

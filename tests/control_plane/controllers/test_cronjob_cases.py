@@ -6,13 +6,13 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.gvr import CRON_JOBS, JOBS
-from control_plane.controllers.cronjob import loop as cron_loop
-from control_plane.controllers.cronjob import plan
-from control_plane.controllers.cronjob.loop import CronJobController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import CRON_JOBS, JOBS
+from balsa_control_plane.controllers.cronjob import loop as cron_loop
+from balsa_control_plane.controllers.cronjob import plan
+from balsa_control_plane.controllers.cronjob.loop import CronJobController
 from tests.control_plane.controllers.stepping import Stepper, at, changed
 from tests.control_plane.controllers.test_batch_steps import DUE, NEXT_S, cron_job, run
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import cron_schedule as schedule
-from control_plane.api.meta import Object, rfc3339
-from control_plane.controllers.cronjob import plan
+from balsa_control_plane.api import cron_schedule as schedule
+from balsa_control_plane.api.meta import Object, rfc3339
+from balsa_control_plane.controllers.cronjob import plan
 from tests.control_plane.controllers.objects import NOW
 
 HOUR_S = 3600.0

@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import DAEMON_SETS, EVENTS, PODS
-from control_plane.client.gvr import NODES as NODE_KIND
-from control_plane.controllers.context import Options
-from control_plane.controllers.daemonset import DaemonSetController, loop, plan
-from control_plane.controllers.daemonset.backoff import FailedPodBackoff
-from control_plane.controllers.daemonset.status import status
-from control_plane.controllers.daemonset.update import HASH_LABEL, target_node
-from control_plane.controllers.main import Manager
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import DAEMON_SETS, EVENTS, PODS
+from balsa_control_plane.client.gvr import NODES as NODE_KIND
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.daemonset import DaemonSetController, loop, plan
+from balsa_control_plane.controllers.daemonset.backoff import FailedPodBackoff
+from balsa_control_plane.controllers.daemonset.status import status
+from balsa_control_plane.controllers.daemonset.update import HASH_LABEL, target_node
+from balsa_control_plane.controllers.main import Manager
 from tests.control_plane.controllers.objects import NOW, node, owner, pod, reference
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
-from control_plane.controllers import node_fit, revisions
-from control_plane.controllers.daemonset.loop import DaemonSetController, pod_for
-from control_plane.controllers.daemonset.plan import plan
-from control_plane.controllers.daemonset.status import status
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
+from balsa_control_plane.controllers import node_fit, revisions
+from balsa_control_plane.controllers.daemonset.loop import DaemonSetController, pod_for
+from balsa_control_plane.controllers.daemonset.plan import plan
+from balsa_control_plane.controllers.daemonset.status import status
 from tests.control_plane.controllers.objects import NOW, node, owner, pod, with_image
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed
 

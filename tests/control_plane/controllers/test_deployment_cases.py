@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.gvr import DEPLOYMENTS, PODS, REPLICA_SETS
-from control_plane.controllers.deployment import revision, rolling
-from control_plane.controllers.deployment.loop import DeploymentController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import DEPLOYMENTS, PODS, REPLICA_SETS
+from balsa_control_plane.controllers.deployment import revision, rolling
+from balsa_control_plane.controllers.deployment.loop import DeploymentController
 from tests.control_plane.controllers.objects import pod, replica_set, with_image
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
 from tests.control_plane.controllers.test_deployment_steps import RECREATE, deployment, owned_set, sizes

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     DEPLOYMENTS,
     PODS,
     REPLICA_SETS,
 )
-from control_plane.controllers.deployment import revision, rolling, status
-from control_plane.controllers.deployment.loop import DeploymentController
+from balsa_control_plane.controllers.deployment import revision, rolling, status
+from balsa_control_plane.controllers.deployment.loop import DeploymentController
 from tests.control_plane.controllers.objects import NOW, owner, pod, reference, replica_set, with_image
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
 from tests.support.tables import parsed

@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.device_taints import selects
-from control_plane.api.meta import Object
-from control_plane.client.attention import SETTLING_S
-from control_plane.client.gvr import DEVICE_TAINT_RULES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
-from control_plane.controllers.context import Options
-from control_plane.controllers.device_taint_eviction import DeviceTaintEvictionController
-from control_plane.controllers.device_taint_eviction import plan as plans
-from control_plane.controllers.device_taint_eviction.plan import Counts, Eviction, Source
-from control_plane.controllers.main import Manager
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.device_taints import selects
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.attention import SETTLING_S
+from balsa_control_plane.client.gvr import DEVICE_TAINT_RULES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.device_taint_eviction import DeviceTaintEvictionController
+from balsa_control_plane.controllers.device_taint_eviction import plan as plans
+from balsa_control_plane.controllers.device_taint_eviction.plan import Counts, Eviction, Source
+from balsa_control_plane.controllers.main import Manager
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.objects import pod as any_pod

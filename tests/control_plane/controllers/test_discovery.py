@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import orjson
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.controllers.discovery import served_resources
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.discovery import served_resources
 
 
 @pytest.mark.parametrize("fields", [{}, {"responseKind": {"kind": ""}}, {"responseKind": {"kind": "Metric"}}])

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     DEPLOYMENTS,
     GVR,
     JOBS,
@@ -15,7 +15,7 @@ from control_plane.client.gvr import (
     REPLICA_SETS,
     STATEFUL_SETS,
 )
-from control_plane.controllers.disruption import DisruptionController
+from balsa_control_plane.controllers.disruption import DisruptionController
 from tests.control_plane.controllers.objects import owner, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 

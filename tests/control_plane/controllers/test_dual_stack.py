@@ -8,14 +8,14 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.endpoints import EndpointsController
-from control_plane.controllers.endpointslice import EndpointSliceController
-from control_plane.controllers.main import Manager
-from control_plane.controllers.node_ipam import NodeIpamController
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.endpoints import EndpointsController
+from balsa_control_plane.controllers.endpointslice import EndpointSliceController
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.node_ipam import NodeIpamController
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

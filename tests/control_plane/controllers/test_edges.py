@@ -7,11 +7,11 @@ from itertools import product
 
 import pytest
 
-from control_plane.api.meta import Object, rfc3339
-from control_plane.controllers import batch, ttl
-from control_plane.controllers.job import indexes, per_index
-from control_plane.controllers.podautoscaler import behavior, samples
-from control_plane.controllers.statefulset import retention
+from balsa_control_plane.api.meta import Object, rfc3339
+from balsa_control_plane.controllers import batch, ttl
+from balsa_control_plane.controllers.job import indexes, per_index
+from balsa_control_plane.controllers.podautoscaler import behavior, samples
+from balsa_control_plane.controllers.statefulset import retention
 from tests.control_plane.controllers.objects import NOW, owner, pod
 from tests.support.tables import parsed
 

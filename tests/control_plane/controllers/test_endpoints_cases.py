@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
-from control_plane.controllers import endpoints, topology_hints
-from control_plane.controllers import endpointslice_mirroring as mirroring
-from control_plane.controllers.endpoints import EndpointsController
-from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, EndpointSliceController
-from control_plane.controllers.endpointslice_mirroring import EndpointSliceMirroringController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
+from balsa_control_plane.controllers import endpoints, topology_hints
+from balsa_control_plane.controllers import endpointslice_mirroring as mirroring
+from balsa_control_plane.controllers.endpoints import EndpointsController
+from balsa_control_plane.controllers.endpointslice import MANAGED_BY_LABEL, EndpointSliceController
+from balsa_control_plane.controllers.endpointslice_mirroring import EndpointSliceMirroringController
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     ENDPOINT_SLICES,
     ENDPOINTS,
     PODS,
     SERVICES,
 )
-from control_plane.controllers import endpoints
-from control_plane.controllers import endpointslice_mirroring as mirroring
+from balsa_control_plane.controllers import endpoints
+from balsa_control_plane.controllers import endpointslice_mirroring as mirroring
 from tests.control_plane.controllers.objects import pod
 from tests.control_plane.controllers.stepping import Stepper, changed, object_named
 

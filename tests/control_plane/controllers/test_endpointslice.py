@@ -12,14 +12,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import ENDPOINT_SLICES, NODES, PODS, SERVICES
-from control_plane.controllers import endpointslice, service_backends
-from control_plane.controllers.context import Options
-from control_plane.controllers.endpoint_packing import pack
-from control_plane.controllers.endpointslice import EndpointSliceController, Plan
-from control_plane.controllers.main import Manager
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, NODES, PODS, SERVICES
+from balsa_control_plane.controllers import endpointslice, service_backends
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.endpoint_packing import pack
+from balsa_control_plane.controllers.endpointslice import EndpointSliceController, Plan
+from balsa_control_plane.controllers.main import Manager
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.client.gvr import JOBS, PODS
-from control_plane.controllers.context import Options
-from control_plane.controllers.job.counting import FINALIZER
-from control_plane.controllers.job.loop import JobController
-from control_plane.controllers.main import Manager
-from control_plane.controllers.volumes.protection import uses
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import JOBS, PODS
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.job.counting import FINALIZER
+from balsa_control_plane.controllers.job.loop import JobController
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.volumes.protection import uses
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 

@@ -6,9 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN, Changed, Graph, Identity
-from control_plane.controllers.garbage_collector.verdict import OwnerState, Verdict, decide
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.garbage_collector.graph import (
+    FOREGROUND,
+    ORPHAN,
+    Changed,
+    Graph,
+    Identity,
+)
+from balsa_control_plane.controllers.garbage_collector.verdict import OwnerState, Verdict, decide
 
 
 def identity(uid: str) -> Identity:

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import EVENTS, GVR, JOBS, NAMESPACES, PODS, SECRETS
-from control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
+from balsa_control_plane.api import errors
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import EVENTS, GVR, JOBS, NAMESPACES, PODS, SECRETS
+from balsa_control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
 from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.controllers.test_garbage_steps import FOREGROUND, VERBS, job, watching
 from tests.control_plane.virtual_clock import settle
@@ -38,7 +38,7 @@ async def test_orphaning_waits_for_the_first_discovery() -> None:
 
 
 async def test_only_a_few_first_lists_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.controllers.garbage_collector.loop.START_TIMEOUT_S", None)
+    monkeypatch.setattr("balsa_control_plane.controllers.garbage_collector.loop.START_TIMEOUT_S", None)
     async with Stepper(GarbageCollector) as loop:
         many = range(MAX_STARTING + 2)
         loop.serve(*((GVR("example.com", "v1", f"things{n}", True), f"Thing{n}", VERBS) for n in many))

@@ -6,15 +6,15 @@ import asyncio
 
 import pytest
 
-from control_plane.client.client import Client
-from control_plane.client.gvr import CLUSTER_ROLES, CONFIGMAPS, EVENTS, GVR, PODS, SECRETS
-from control_plane.controllers.context import Context, Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.discovery import Served
-from control_plane.controllers.garbage_collector import loop
-from control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
-from control_plane.controllers.main import Manager
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import CLUSTER_ROLES, CONFIGMAPS, EVENTS, GVR, PODS, SECRETS
+from balsa_control_plane.controllers.context import Context, Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.discovery import Served
+from balsa_control_plane.controllers.garbage_collector import loop
+from balsa_control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.controllers.main import Manager
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 

@@ -8,14 +8,14 @@ from contextlib import suppress
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import JOBS, NODES, PODS
-from control_plane.controllers import credentials
-from control_plane.controllers.garbage_collector.graph import Identity
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import JOBS, NODES, PODS
+from balsa_control_plane.controllers import credentials
+from balsa_control_plane.controllers.garbage_collector.graph import Identity
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
 from tests.control_plane.controllers.objects import reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper
 from tests.control_plane.controllers.test_garbage_steps import FOREGROUND, VERBS, job, reads, watching

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     JOBS,
     PODS,
     SECRETS,
 )
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
 from tests.control_plane.controllers.objects import owner, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.controllers.garbage_collector import absences
-from control_plane.controllers.garbage_collector.absences import Absences
-from control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Identity
-from control_plane.controllers.garbage_collector.verdict import OwnerState, Verdict, decide, unblocked
+from balsa_control_plane.controllers.garbage_collector import absences
+from balsa_control_plane.controllers.garbage_collector.absences import Absences
+from balsa_control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Identity
+from balsa_control_plane.controllers.garbage_collector.verdict import OwnerState, Verdict, decide, unblocked
 from tests.control_plane.controllers.stepping import DELETING
 from tests.support import builders
 

@@ -7,20 +7,20 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from control_plane.client import gvr
-from control_plane.controllers import volumes
-from control_plane.controllers.context import Options
-from control_plane.controllers.daemonset import DaemonSetController
-from control_plane.controllers.endpointslice import ZONE_LABEL, EndpointSliceController
-from control_plane.controllers.garbage_collector import GarbageCollector
-from control_plane.controllers.main import Manager
-from control_plane.controllers.node_ipam import NodeIpamController
-from control_plane.controllers.node_lifecycle import NodeLifecycleController
-from control_plane.controllers.resource_quota import ResourceQuotaController
-from control_plane.controllers.statefulset import StatefulSetController
-from control_plane.controllers.taint_eviction import TaintEvictionController
-from control_plane.controllers.volumes.attachments import MANAGED
-from control_plane.controllers.volumes.protection import CLAIM_FINALIZER
+from balsa_control_plane.client import gvr
+from balsa_control_plane.controllers import volumes
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.daemonset import DaemonSetController
+from balsa_control_plane.controllers.endpointslice import ZONE_LABEL, EndpointSliceController
+from balsa_control_plane.controllers.garbage_collector import GarbageCollector
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.node_ipam import NodeIpamController
+from balsa_control_plane.controllers.node_lifecycle import NodeLifecycleController
+from balsa_control_plane.controllers.resource_quota import ResourceQuotaController
+from balsa_control_plane.controllers.statefulset import StatefulSetController
+from balsa_control_plane.controllers.taint_eviction import TaintEvictionController
+from balsa_control_plane.controllers.volumes.attachments import MANAGED
+from balsa_control_plane.controllers.volumes.protection import CLAIM_FINALIZER
 from tests.control_plane.controllers.running import World
 from tests.support.growth import assert_no_growth, counted_lines
 

@@ -16,20 +16,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import errors, meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import CRON_JOBS, DAEMON_SETS, GVR, JOBS, NODES, PODS, STATEFUL_SETS
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.cronjob import CronJobController
-from control_plane.controllers.daemonset import DaemonSetController
-from control_plane.controllers.daemonset.update import target_node
-from control_plane.controllers.job import JobController
-from control_plane.controllers.job.per_index import index_of
-from control_plane.controllers.main import Manager
-from control_plane.controllers.statefulset import StatefulSetController
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import CRON_JOBS, DAEMON_SETS, GVR, JOBS, NODES, PODS, STATEFUL_SETS
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.cronjob import CronJobController
+from balsa_control_plane.controllers.daemonset import DaemonSetController
+from balsa_control_plane.controllers.daemonset.update import target_node
+from balsa_control_plane.controllers.job import JobController
+from balsa_control_plane.controllers.job.per_index import index_of
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.statefulset import StatefulSetController
 from tests.control_plane.controllers.objects import node, with_image
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import ingress_classes
-from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, INGRESS_CLASSES, INGRESSES
-from control_plane.controllers.context import Options
-from control_plane.controllers.ingress_class import GATEWAYS, IngressClassController
-from control_plane.controllers.manager import Manager
+from balsa_control_plane.api import ingress_classes
+from balsa_control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, INGRESS_CLASSES, INGRESSES
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.ingress_class import GATEWAYS, IngressClassController
+from balsa_control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.waiting import eventually, stretched
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object, rfc3339
-from control_plane.controllers.job import backoff, counting, plan
+from balsa_control_plane.api.meta import Object, rfc3339
+from balsa_control_plane.controllers.job import backoff, counting, plan
 from tests.control_plane.controllers.objects import NOW, TEMPLATE, owner, pod
 
 

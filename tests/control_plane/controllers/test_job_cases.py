@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import JOBS, PODS
-from control_plane.controllers.expectations import RECHECK_S
-from control_plane.controllers.job import counting, per_index, plan, success_policy
-from control_plane.controllers.job.counting import FINALIZER
-from control_plane.controllers.job.loop import JobController, pod_for
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import JOBS, PODS
+from balsa_control_plane.controllers.expectations import RECHECK_S
+from balsa_control_plane.controllers.job import counting, per_index, plan, success_policy
+from balsa_control_plane.controllers.job.counting import FINALIZER
+from balsa_control_plane.controllers.job.loop import JobController, pod_for
 from tests.control_plane.controllers.objects import NOW, TEMPLATE, owner, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
 

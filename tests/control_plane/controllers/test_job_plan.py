@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.controllers.job import counting, indexes, per_index, plan
-from control_plane.controllers.job import status as statuses
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.job import counting, indexes, per_index, plan
+from balsa_control_plane.controllers.job import status as statuses
 from tests.control_plane.controllers.objects import NOW, owner, pod, rfc3339
 
 

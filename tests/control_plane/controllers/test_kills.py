@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
+from balsa_control_plane.api import meta
 from tests.control_plane.apiserver.harness import Harness, stop
 from tests.control_plane.controllers.test_through_kubectl import get
 from tests.support.waiting import until
@@ -108,7 +108,7 @@ class Candidates:
 
 def start(api: Harness, component: str, name: str, *flags: str) -> subprocess.Popen[bytes]:
     config: Path = api.directory / "pki" / "admin.kubeconfig"
-    command = [sys.executable, "-m", "cluster.cli", component, f"--kubeconfig={config}", "--secure-port=0"]
+    command = [sys.executable, "-m", "balsa_cluster", component, f"--kubeconfig={config}", "--secure-port=0"]
     with (api.directory / f"{name}.log").open("wb") as log:
         return subprocess.Popen([*command, *flags], stdout=log, stderr=log)
 

@@ -9,15 +9,20 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, TRACKING, day, day_s
-from control_plane.api.meta import Object
-from control_plane.client.gvr import CONFIGMAPS, PODS, SECRETS, SERVICE_ACCOUNTS
-from control_plane.controllers import legacy_token_cleaner
-from control_plane.controllers.context import Options
-from control_plane.controllers.legacy_token_cleaner import Fate, LegacyTokenCleaner, fate, mounted_secrets
-from control_plane.controllers.main import Manager
-from control_plane.controllers.serviceaccount_token import NAME, TOKEN_TYPE
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, TRACKING, day, day_s
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import CONFIGMAPS, PODS, SECRETS, SERVICE_ACCOUNTS
+from balsa_control_plane.controllers import legacy_token_cleaner
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.legacy_token_cleaner import (
+    Fate,
+    LegacyTokenCleaner,
+    fate,
+    mounted_secrets,
+)
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.serviceaccount_token import NAME, TOKEN_TYPE
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.process import controller_manager

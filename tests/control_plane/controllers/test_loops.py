@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.client import gvr
-from control_plane.controllers import disruption, pod_gc
-from control_plane.controllers.cronjob.loop import CronJobController
-from control_plane.controllers.namespace import NamespaceController
-from control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.client import gvr
+from balsa_control_plane.controllers import disruption, pod_gc
+from balsa_control_plane.controllers.cronjob.loop import CronJobController
+from balsa_control_plane.controllers.namespace import NamespaceController
+from balsa_control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
 from tests.control_plane.controllers.objects import NOW, TEMPLATE, node, pod, reference
 from tests.control_plane.controllers.running import World
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api import meta
-from control_plane.client.client import Client
-from control_plane.controllers.context import Options
-from control_plane.controllers.manager import Manager
-from control_plane.controllers.storage_version_migrator import StorageVersionMigrator
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.manager import Manager
+from balsa_control_plane.controllers.storage_version_migrator import StorageVersionMigrator
 from tests.control_plane.apiserver.local import MERGE, Local
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

@@ -6,9 +6,9 @@ import base64
 
 import pytest
 
-from control_plane.api import meta, namespace_precondition
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta, namespace_precondition
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CERTIFICATE_SIGNING_REQUESTS,
     CLUSTER_ROLES,
     CONFIGMAPS,
@@ -22,13 +22,13 @@ from control_plane.client.gvr import (
     SERVICE_CIDRS,
     SERVICES,
 )
-from control_plane.controllers import bootstrap_tokens, service_cidr
-from control_plane.controllers.certificates.cleaner import CertificateCleaner
-from control_plane.controllers.clusterrole_aggregation import ClusterRoleAggregationController
-from control_plane.controllers.namespace import NamespaceController
-from control_plane.controllers.replicaset import ReplicaSetController
-from control_plane.controllers.root_ca import CONFIG_MAP, RootCAPublisher
-from control_plane.controllers.serviceaccount import ServiceAccountController
+from balsa_control_plane.controllers import bootstrap_tokens, service_cidr
+from balsa_control_plane.controllers.certificates.cleaner import CertificateCleaner
+from balsa_control_plane.controllers.clusterrole_aggregation import ClusterRoleAggregationController
+from balsa_control_plane.controllers.namespace import NamespaceController
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.controllers.root_ca import CONFIG_MAP, RootCAPublisher
+from balsa_control_plane.controllers.serviceaccount import ServiceAccountController
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 
@@ -285,7 +285,7 @@ async def test_what_is_not_deleted_yet_is_found_behind_much_that_is() -> None:
 
 @pytest.mark.parametrize(("count", "waits"), [(31, True), (30, False)])
 async def test_only_a_large_namespace_waits_while_another_deletes_its_pods(count, waits, monkeypatch) -> None:
-    monkeypatch.setattr("control_plane.controllers.namespace._MANY_PODS", 30)
+    monkeypatch.setattr("balsa_control_plane.controllers.namespace._MANY_PODS", 30)
     async with Stepper(NamespaceController) as loop:
         ending(loop)
         loop.add(PODS, *(pod(f"a-{number}") for number in range(count)))
@@ -299,7 +299,7 @@ async def test_only_a_large_namespace_waits_while_another_deletes_its_pods(count
 
 
 async def test_a_large_namespace_has_the_turn_during_its_request(monkeypatch) -> None:
-    monkeypatch.setattr("control_plane.controllers.namespace._MANY_PODS", 0)
+    monkeypatch.setattr("balsa_control_plane.controllers.namespace._MANY_PODS", 0)
     has_turn = []
 
     def note(method: str, _: str) -> bool:
@@ -316,7 +316,7 @@ async def test_a_large_namespace_has_the_turn_during_its_request(monkeypatch) ->
 
 
 async def test_a_refused_deletion_gives_up_the_turn(monkeypatch) -> None:
-    monkeypatch.setattr("control_plane.controllers.namespace._MANY_PODS", 0)
+    monkeypatch.setattr("balsa_control_plane.controllers.namespace._MANY_PODS", 0)
     async with Stepper(NamespaceController) as loop:
         ending(loop)
         loop.add(PODS, pod("a"))

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES
-from control_plane.controllers import endpointslice_mirroring as mirroring
-from control_plane.controllers import node_ipam, service_cidr, topology_hints, ttl
-from control_plane.controllers.context import Options
-from control_plane.controllers.main import Manager
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import NODES
+from balsa_control_plane.controllers import endpointslice_mirroring as mirroring
+from balsa_control_plane.controllers import node_ipam, service_cidr, topology_hints, ttl
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.main import Manager
 from tests.control_plane.controllers.objects import NOW, node
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock

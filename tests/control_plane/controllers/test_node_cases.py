@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.errors import StatusError
-from control_plane.client.gvr import NODES, PODS
-from control_plane.controllers import node_lifecycle, node_zones, pods
-from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
-from control_plane.controllers.taint_eviction import TaintEvictionController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.client.gvr import NODES, PODS
+from balsa_control_plane.controllers import node_lifecycle, node_zones, pods
+from balsa_control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
+from balsa_control_plane.controllers.taint_eviction import TaintEvictionController
 from tests.control_plane.controllers.objects import NOW, node, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import Stepper, at, changed, object_named

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     LEASES,
     NODES,
     PODS,
 )
-from control_plane.controllers import ttl
-from control_plane.controllers.node_ipam import NodeIpamController
-from control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, NodeLifecycleController
-from control_plane.controllers.pod_gc import OUT_OF_SERVICE_TAINT, PodGarbageCollector
-from control_plane.controllers.taint_eviction import TaintEvictionController
+from balsa_control_plane.controllers import ttl
+from balsa_control_plane.controllers.node_ipam import NodeIpamController
+from balsa_control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, NodeLifecycleController
+from balsa_control_plane.controllers.pod_gc import OUT_OF_SERVICE_TAINT, PodGarbageCollector
+from balsa_control_plane.controllers.taint_eviction import TaintEvictionController
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 

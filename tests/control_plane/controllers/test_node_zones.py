@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES, PODS
-from control_plane.controllers.context import Options
-from control_plane.controllers.main import Manager
-from control_plane.controllers.node_lifecycle import NodeLifecycleController
-from control_plane.controllers.node_zones import State, Zones, rate_of, state_of
-from control_plane.controllers.taint_eviction import TaintEvictionController
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import NODES, PODS
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.node_lifecycle import NodeLifecycleController
+from balsa_control_plane.controllers.node_zones import State, Zones, rate_of, state_of
+from balsa_control_plane.controllers.taint_eviction import TaintEvictionController
 from tests.control_plane.controllers.objects import pod
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from component_base.program.process import Lifecycle
-from control_plane.controllers import main
-from control_plane.controllers.validatingadmissionpolicy_status import (
+from balsa_base.program.process import Lifecycle
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.controllers import main
+from balsa_control_plane.controllers.validatingadmissionpolicy_status import (
     ValidatingAdmissionPolicyStatusController,
 )
 from tests.control_plane.api import samples

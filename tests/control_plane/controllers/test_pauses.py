@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import (
     DEPLOYMENTS,
     JOBS,
     LEASES,
@@ -22,15 +22,15 @@ from control_plane.client.gvr import (
     REPLICA_SETS,
     STATEFUL_SETS,
 )
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.deployment import DeploymentController
-from control_plane.controllers.job import JobController
-from control_plane.controllers.main import Manager
-from control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, NodeLifecycleController
-from control_plane.controllers.replicaset import ReplicaSetController
-from control_plane.controllers.statefulset import StatefulSetController
-from control_plane.controllers.taint_eviction import TaintEvictionController
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.deployment import DeploymentController
+from balsa_control_plane.controllers.job import JobController
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, NodeLifecycleController
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.controllers.statefulset import StatefulSetController
+from balsa_control_plane.controllers.taint_eviction import TaintEvictionController
 from tests.control_plane.controllers.objects import node, pod, with_image
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle

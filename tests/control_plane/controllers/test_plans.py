@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import selectors
-from control_plane.api.meta import Object
-from control_plane.controllers import (
+from balsa_control_plane.api import selectors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers import (
     endpoints,
     endpointslice,
     node_lifecycle,
@@ -18,7 +18,7 @@ from control_plane.controllers import (
     service_backends,
     taint_eviction,
 )
-from control_plane.controllers.deployment import revision
+from balsa_control_plane.controllers.deployment import revision
 from tests.control_plane.controllers.objects import NOW, node, owner, pod, replica_set, with_image
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.client.gvr import POD_CERTIFICATE_REQUESTS
-from control_plane.controllers.certificates import PodCertificateCleaner
+from balsa_control_plane.client.gvr import POD_CERTIFICATE_REQUESTS
+from balsa_control_plane.controllers.certificates import PodCertificateCleaner
 from tests.control_plane.controllers.stepping import Stepper, at, object_named
 
 

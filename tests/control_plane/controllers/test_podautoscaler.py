@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.controllers.podautoscaler import behavior, replicas
-from control_plane.controllers.podautoscaler.behavior import History
-from control_plane.controllers.podautoscaler.metrics import Target, evaluate
-from control_plane.controllers.podautoscaler.replicas import Proposal, Tolerances
-from control_plane.controllers.podautoscaler.samples import MetricError, Sample
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.podautoscaler import behavior, replicas
+from balsa_control_plane.controllers.podautoscaler.behavior import History
+from balsa_control_plane.controllers.podautoscaler.metrics import Target, evaluate
+from balsa_control_plane.controllers.podautoscaler.replicas import Proposal, Tolerances
+from balsa_control_plane.controllers.podautoscaler.samples import MetricError, Sample
 from tests.control_plane.controllers.objects import NOW, pod, rfc3339
 
 LONG_AGO = {"ready": True, "ready_s": 1000}

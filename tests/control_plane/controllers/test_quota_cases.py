@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.quota import ledger, scopes
-from control_plane.api.quota.usage import usage
-from control_plane.client.gvr import CONFIGMAPS, EVENTS, GVR, JOBS, PODS, RESOURCE_QUOTAS, SERVICES
-from control_plane.controllers.discovery import Catalog
-from control_plane.controllers.resource_quota import ResourceQuotaController
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.quota import ledger, scopes
+from balsa_control_plane.api.quota.usage import usage
+from balsa_control_plane.client.gvr import CONFIGMAPS, EVENTS, GVR, JOBS, PODS, RESOURCE_QUOTAS, SERVICES
+from balsa_control_plane.controllers.discovery import Catalog
+from balsa_control_plane.controllers.resource_quota import ResourceQuotaController
 from tests.control_plane.controllers.objects import NOW, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named

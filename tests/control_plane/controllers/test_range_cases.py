@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from control_plane.api import meta
-from control_plane.client.gvr import IP_ADDRESSES, NODES, SERVICE_CIDRS
-from control_plane.controllers.node_ipam import NodeIpamController
-from control_plane.controllers.node_lifecycle import NodeLifecycleController
-from control_plane.controllers.service_cidr import FINALIZER, ServiceCIDRController
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import IP_ADDRESSES, NODES, SERVICE_CIDRS
+from balsa_control_plane.controllers.node_ipam import NodeIpamController
+from balsa_control_plane.controllers.node_lifecycle import NodeLifecycleController
+from balsa_control_plane.controllers.service_cidr import FINALIZER, ServiceCIDRController
 from tests.control_plane.controllers.objects import node
 from tests.control_plane.controllers.stepping import DELETING, Stepper, object_named
 from tests.control_plane.controllers.test_node_steps import readiness, step_at

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.controllers import kubernetes_names, registry
+from balsa_control_plane.controllers import kubernetes_names, registry
 
 ALL = {each.name for each in registry.CONTROLLERS}
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.controllers import replicaset
-from control_plane.controllers.deployment import status as deployments
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers import replicaset
+from balsa_control_plane.controllers.deployment import status as deployments
 from tests.control_plane.controllers.objects import NOW, owner, pod, replica_set
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PODS, REPLICA_SETS
-from control_plane.controllers import pods, replicaset
-from control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PODS, REPLICA_SETS
+from balsa_control_plane.controllers import pods, replicaset
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
 from tests.control_plane.controllers.objects import NOW, owner, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PODS, RESOURCE_QUOTAS
-from control_plane.controllers.context import Options
-from control_plane.controllers.main import Manager
-from control_plane.controllers.resource_quota import SETTLE_S, ResourceQuotaController
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PODS, RESOURCE_QUOTAS
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.resource_quota import SETTLE_S, ResourceQuotaController
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
 

@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.api import errors, meta, names
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import EVENTS, PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
-from control_plane.controllers.context import Options
-from control_plane.controllers.device_taint_eviction import DeviceTaintEvictionController
-from control_plane.controllers.main import Manager
-from control_plane.controllers.resourceclaim import ResourceClaimController, plan
+from balsa_control_plane.api import errors, meta, names
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import EVENTS, PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.device_taint_eviction import DeviceTaintEvictionController
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.resourceclaim import ResourceClaimController, plan
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.objects import pod as any_pod
 from tests.control_plane.fakeapi import FakeApi

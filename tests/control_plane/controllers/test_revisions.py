@@ -8,17 +8,17 @@ import copy
 import orjson
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.gvr import CONTROLLER_REVISIONS, DAEMON_SETS, GVR, NODES, PODS, STATEFUL_SETS
-from control_plane.controllers import revisions
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.daemonset import DaemonSetController
-from control_plane.controllers.hashes import fnv1, fnv1a, safe_name
-from control_plane.controllers.main import Manager
-from control_plane.controllers.statefulset import StatefulSetController
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import CONTROLLER_REVISIONS, DAEMON_SETS, GVR, NODES, PODS, STATEFUL_SETS
+from balsa_control_plane.controllers import revisions
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.daemonset import DaemonSetController
+from balsa_control_plane.controllers.hashes import fnv1, fnv1a, safe_name
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.statefulset import StatefulSetController
 from tests.control_plane.controllers.objects import node, owner
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.controllers.deployment import revision, rolling
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.deployment import revision, rolling
 from tests.control_plane.controllers.objects import owner, replica_set
 
 

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import lost_volumes
-from control_plane.api.meta import Object
-from control_plane.api.support import storage
-from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
-from control_plane.controllers.volumes import LocalPathProvisioner, claims, local_path
+from balsa_control_plane.api import lost_volumes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.support import storage
+from balsa_control_plane.client.gvr import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    STORAGE_CLASSES,
+)
+from balsa_control_plane.controllers.volumes import LocalPathProvisioner, claims, local_path
 from tests.control_plane.controllers.objects import node
 from tests.control_plane.controllers.stepping import Stepper, changed, object_named
 from tests.control_plane.controllers.test_volumes import claim

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CRON_JOBS,
     ENDPOINT_SLICES,
     JOBS,
@@ -14,9 +14,9 @@ from control_plane.client.gvr import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from control_plane.controllers.endpointslice import ZONE_LABEL, EndpointSliceController
-from control_plane.controllers.expectations import RECHECK_S
-from control_plane.controllers.resource_quota import ResourceQuotaController
+from balsa_control_plane.controllers.endpointslice import ZONE_LABEL, EndpointSliceController
+from balsa_control_plane.controllers.expectations import RECHECK_S
+from balsa_control_plane.controllers.resource_quota import ResourceQuotaController
 from tests.control_plane.controllers.objects import node, owner, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 

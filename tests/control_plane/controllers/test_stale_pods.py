@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.client.gvr import DAEMON_SETS, GVR, JOBS, NODES, PODS, REPLICA_SETS, STATEFUL_SETS
-from control_plane.controllers import ownership
-from control_plane.controllers.daemonset.loop import DaemonSetController
-from control_plane.controllers.job.loop import JobController
-from control_plane.controllers.replicaset import ReplicaSetController
-from control_plane.controllers.statefulset.loop import StatefulSetController
+from balsa_control_plane.client.gvr import DAEMON_SETS, GVR, JOBS, NODES, PODS, REPLICA_SETS, STATEFUL_SETS
+from balsa_control_plane.controllers import ownership
+from balsa_control_plane.controllers.daemonset.loop import DaemonSetController
+from balsa_control_plane.controllers.job.loop import JobController
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.controllers.statefulset.loop import StatefulSetController
 from tests.control_plane.controllers.objects import node, owner, pod
 from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.virtual_clock import settle

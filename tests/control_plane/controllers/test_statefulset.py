@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.controllers import disruption, ttl_after_finished
-from control_plane.controllers.statefulset import identity, plan, retention
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers import disruption, ttl_after_finished
+from balsa_control_plane.controllers.statefulset import identity, plan, retention
 from tests.control_plane.controllers.objects import NOW, owner, pod
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import defaults, meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import CONTROLLER_REVISIONS, PODS, STATEFUL_SETS
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
-from control_plane.controllers import revisions
-from control_plane.controllers.statefulset import identity, plan, retention
-from control_plane.controllers.statefulset.loop import StatefulSetController
+from balsa_control_plane.api import defaults, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import CONTROLLER_REVISIONS, PODS, STATEFUL_SETS
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
+from balsa_control_plane.controllers import revisions
+from balsa_control_plane.controllers.statefulset import identity, plan, retention
+from balsa_control_plane.controllers.statefulset.loop import StatefulSetController
 from tests.control_plane.controllers.objects import NOW, TEMPLATE, owner, pod, reference, with_image
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.controllers.statefulset import retention
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.statefulset import retention
 from tests.support import builders
 
 POD = builders.pod("web-0", uid="pod")

@@ -6,9 +6,9 @@ import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
-from component_base.program.process import Lifecycle
-from control_plane.client.gvr import LEASES
-from control_plane.controllers import main, manager
+from balsa_base.program.process import Lifecycle
+from balsa_control_plane.client.gvr import LEASES
+from balsa_control_plane.controllers import main, manager
 from tests.control_plane.fakeapi import FakeApi
 
 

@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
-from control_plane.controllers.volumes import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    STORAGE_CLASSES,
+)
+from balsa_control_plane.controllers.volumes import (
     LocalPathProvisioner,
     UnsupportedStorageController,
     claims,

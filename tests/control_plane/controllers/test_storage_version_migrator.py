@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import CONFIGMAPS, GVR, STORAGE_VERSION_MIGRATIONS
-from control_plane.controllers import storage_version_migrator as migrator
-from control_plane.controllers.context import Options
-from control_plane.controllers.discovery import Served
-from control_plane.controllers.main import Manager
-from control_plane.controllers.storage_version_migrator import StorageVersionMigrator
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import CONFIGMAPS, GVR, STORAGE_VERSION_MIGRATIONS
+from balsa_control_plane.controllers import storage_version_migrator as migrator
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.discovery import Served
+from balsa_control_plane.controllers.main import Manager
+from balsa_control_plane.controllers.storage_version_migrator import StorageVersionMigrator
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, key, write_config
 from tests.control_plane.controllers.objects import NOW
@@ -224,8 +224,8 @@ def test_a_key_is_retired_with_kubectl(tmp_path: Path) -> None:
 
 
 def test_its_beta_version_is_off_by_default(tmp_path: Path) -> None:
-    from control_plane.api.registry import Registry
-    from control_plane.apiserver.config import parser
+    from balsa_control_plane.api.registry import Registry
+    from balsa_control_plane.apiserver.config import parser
 
     assert Registry.builtin().versions("storagemigration.k8s.io") == ["v1"]
     assert Registry.builtin([("storagemigration.k8s.io", "v1beta1")]).has_group_version(

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
+from balsa_control_plane.api import meta
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.process import controller_manager
 from tests.support.waiting import until

@@ -11,17 +11,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api import meta, skipped_time
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.api.skipped_time import NAME, NAMESPACE, Request, Skips
-from control_plane.client import gvr
-from control_plane.controllers import registry
-from control_plane.controllers.context import Options
-from control_plane.controllers.manager import Manager
-from control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, UNREACHABLE
-from control_plane.controllers.podautoscaler import sources
-from control_plane.controllers.time_skip import loop, pod_waits
+from balsa_control_plane.api import meta, skipped_time
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.skipped_time import NAME, NAMESPACE, Request, Skips
+from balsa_control_plane.client import gvr
+from balsa_control_plane.controllers import registry
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.manager import Manager
+from balsa_control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, UNREACHABLE
+from balsa_control_plane.controllers.podautoscaler import sources
+from balsa_control_plane.controllers.time_skip import loop, pod_waits
 from tests.control_plane.controllers.objects import NOW, node, owner, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import DELETING, at, changed, object_named

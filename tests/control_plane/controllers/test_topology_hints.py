@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.controllers import topology_hints
-from control_plane.controllers.topology_hints import OVERLOAD, ZONE, add, part, shares_of
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers import topology_hints
+from balsa_control_plane.controllers.topology_hints import OVERLOAD, ZONE, add, part, shares_of
 from tests.control_plane.controllers.objects import node as any_node
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.controllers.trigger_times import ANNOTATION, TriggerTimes, annotate
+from balsa_control_plane.controllers.trigger_times import ANNOTATION, TriggerTimes, annotate
 
 Pods = dict[str, str]  # when each became ready, or stopped to be
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.client.gvr import CLUSTER_TRUST_BUNDLES as BUNDLES
-from control_plane.controllers.certificates import TrustBundlePublisher
+from balsa_control_plane.client.gvr import CLUSTER_TRUST_BUNDLES as BUNDLES
+from balsa_control_plane.controllers.certificates import TrustBundlePublisher
 from tests.control_plane.controllers.stepping import Stepper, object_named
 
 SIGNER = "kubernetes.io/kube-apiserver-serving"

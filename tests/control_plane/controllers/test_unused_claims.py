@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
-from control_plane.client.gvr import PODS
-from control_plane.controllers.volumes import protection
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
+from balsa_control_plane.client.gvr import PODS
+from balsa_control_plane.controllers.volumes import protection
 from tests.control_plane.controllers.objects import pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 from tests.support import builders

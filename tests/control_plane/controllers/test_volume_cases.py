@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES, PODS, STORAGE_CLASSES
-from control_plane.controllers.volumes import claims, local_path
-from control_plane.controllers.volumes.attach_detach import AttachDetachController
-from control_plane.controllers.volumes.binder import PersistentVolumeBinder
-from control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
-from control_plane.controllers.volumes.expander import PersistentVolumeExpander
-from control_plane.controllers.volumes.provisioner import LocalPathProvisioner
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import NODES, PODS, STORAGE_CLASSES
+from balsa_control_plane.controllers.volumes import claims, local_path
+from balsa_control_plane.controllers.volumes.attach_detach import AttachDetachController
+from balsa_control_plane.controllers.volumes.binder import PersistentVolumeBinder
+from balsa_control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
+from balsa_control_plane.controllers.volumes.expander import PersistentVolumeExpander
+from balsa_control_plane.controllers.volumes.provisioner import LocalPathProvisioner
 from tests.control_plane.controllers.objects import node, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 from tests.control_plane.controllers.test_volume_steps import (

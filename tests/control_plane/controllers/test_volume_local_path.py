@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES, STORAGE_CLASSES
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
-from control_plane.client.gvr import PERSISTENT_VOLUMES as VOLUMES
-from control_plane.controllers.volumes import LocalPathProvisioner, claims, local_path
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import NODES, STORAGE_CLASSES
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUMES as VOLUMES
+from balsa_control_plane.controllers.volumes import LocalPathProvisioner, claims, local_path
 from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 from tests.support import builders

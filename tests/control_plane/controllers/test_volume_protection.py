@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
-from control_plane.client.gvr import PERSISTENT_VOLUMES as VOLUMES
-from control_plane.client.gvr import PODS
-from control_plane.controllers.volumes.protection import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUMES as VOLUMES
+from balsa_control_plane.client.gvr import PODS
+from balsa_control_plane.controllers.volumes.protection import (
     CLAIM_FINALIZER,
     VOLUME_FINALIZER,
     ClaimProtectionController,

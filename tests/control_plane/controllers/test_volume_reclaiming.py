@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
-from control_plane.controllers.volumes import claims, volumes
-from control_plane.controllers.volumes.volume_side import VolumeSide
-from control_plane.controllers.volumes.volumes import Plan
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
+from balsa_control_plane.controllers.volumes import claims, volumes
+from balsa_control_plane.controllers.volumes.volume_side import VolumeSide
+from balsa_control_plane.controllers.volumes.volumes import Plan
 from tests.control_plane.controllers.stepping import DELETING
 from tests.control_plane.fakeapi import FakeApi
 from tests.support import builders

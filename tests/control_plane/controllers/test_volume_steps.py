@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CSI_DRIVERS,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -15,10 +15,10 @@ from control_plane.client.gvr import (
     STORAGE_CLASSES,
     VOLUME_ATTACHMENTS,
 )
-from control_plane.controllers.volumes import attachments, claims, local_path, protection
-from control_plane.controllers.volumes.attach_detach import AttachDetachController
-from control_plane.controllers.volumes.binder import PersistentVolumeBinder
-from control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
+from balsa_control_plane.controllers.volumes import attachments, claims, local_path, protection
+from balsa_control_plane.controllers.volumes.attach_detach import AttachDetachController
+from balsa_control_plane.controllers.volumes.binder import PersistentVolumeBinder
+from balsa_control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
 from tests.control_plane.controllers.objects import node, owner, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 

@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import lost_volumes
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import lost_volumes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
     STORAGE_CLASSES,
 )
-from control_plane.controllers.context import Options
-from control_plane.controllers.controller import Controller
-from control_plane.controllers.main import Manager, needs_lease
-from control_plane.controllers.volumes import (
+from balsa_control_plane.controllers.context import Options
+from balsa_control_plane.controllers.controller import Controller
+from balsa_control_plane.controllers.main import Manager, needs_lease
+from balsa_control_plane.controllers.volumes import (
     ClaimProtectionController,
     EphemeralVolumeController,
     LocalPathProvisioner,

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.controllers import pods, revisions, topology_hints
-from control_plane.controllers.daemonset import update
-from control_plane.controllers.job import backoff, counting, per_index, success_policy
-from control_plane.controllers.job import plan as job_plan
-from control_plane.controllers.statefulset import plan as stateful_plan
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers import pods, revisions, topology_hints
+from balsa_control_plane.controllers.daemonset import update
+from balsa_control_plane.controllers.job import backoff, counting, per_index, success_policy
+from balsa_control_plane.controllers.job import plan as job_plan
+from balsa_control_plane.controllers.statefulset import plan as stateful_plan
 from tests.control_plane.controllers.objects import NOW, owner, pod
 from tests.control_plane.controllers.stepping import changed, object_named
 

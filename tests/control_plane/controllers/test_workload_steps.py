@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CONTROLLER_REVISIONS,
     DAEMON_SETS,
     DEPLOYMENTS,
@@ -17,13 +17,13 @@ from control_plane.client.gvr import (
     REPLICA_SETS,
     STATEFUL_SETS,
 )
-from control_plane.controllers import revisions
-from control_plane.controllers.daemonset.loop import DaemonSetController
-from control_plane.controllers.daemonset.update import target_node
-from control_plane.controllers.disruption import DisruptionController
-from control_plane.controllers.expectations import RECHECK_S
-from control_plane.controllers.replicaset import ReplicaSetController
-from control_plane.controllers.statefulset.loop import StatefulSetController
+from balsa_control_plane.controllers import revisions
+from balsa_control_plane.controllers.daemonset.loop import DaemonSetController
+from balsa_control_plane.controllers.daemonset.update import target_node
+from balsa_control_plane.controllers.disruption import DisruptionController
+from balsa_control_plane.controllers.expectations import RECHECK_S
+from balsa_control_plane.controllers.replicaset import ReplicaSetController
+from balsa_control_plane.controllers.statefulset.loop import StatefulSetController
 from tests.control_plane.controllers.objects import node, owner, pod, reference, replica_set, with_image
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 

@@ -1,7 +1,7 @@
 """An apiserver in memory, behind the client's transport: for tests of whatever speaks to the API.
 
     api = FakeApi()
-    client = api.client("test")                    # a real control_plane.client.Client
+    client = api.client("test")                    # a real balsa_control_plane.client.Client
     api.create(PODS, {...})                         # the test's own hand, without a client
     api.fail_next(lambda method, target: ..., StatusError or ConnectionFailed)
 

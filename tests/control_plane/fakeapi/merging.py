@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 
 DELETE_FROM_LIST = "$deleteFromPrimitiveList/"
 MERGE_KEYS = {

@@ -13,13 +13,13 @@ from urllib.parse import parse_qsl, urlsplit
 import jsonpatch
 import orjson
 
-from control_plane.api import errors, meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.clock import Clock
-from control_plane.client.gvr import GVR
-from control_plane.client.types import Response
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.clock import Clock
+from balsa_control_plane.client.gvr import GVR
+from balsa_control_plane.client.types import Response
 from tests.control_plane.fakeapi.merging import merge
 from tests.control_plane.fakeapi.store import Store, Stream, Watch
 from tests.control_plane.fakeapi.transport import FakeTransport

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 import orjson
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import GVR
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import GVR
 from tests.control_plane.fakeapi.where import Where, in_scope
 
 

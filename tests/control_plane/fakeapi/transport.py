@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from control_plane.client.types import Response
+from balsa_control_plane.client.types import Response
 from tests.control_plane.fakeapi.store import Stream
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from urllib.parse import unquote
 
-from control_plane.api import meta, selectors
-from control_plane.api.meta import Object
+from balsa_control_plane.api import meta, selectors
+from balsa_control_plane.api.meta import Object
 
 KINDS = {
     "pods": "Pod",

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from cluster.commands import history as history_command
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.past import journals
-from control_plane.apiserver.recording.backlog import Backlog
-from control_plane.journal import BadJournal, Journal, Kind, Reference
-from control_plane.journal.encoder import Recorded
-from control_plane.journal.format import Dictionary, frames
-from control_plane.journal.notes import Note
+from balsa_control_plane.apiserver.recording.backlog import Backlog
+from balsa_control_plane.journal import BadJournal, Journal, Kind, Reference
+from balsa_control_plane.journal.encoder import Recorded
+from balsa_control_plane.journal.format import Dictionary, frames
+from balsa_control_plane.journal.notes import Note
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_tools.commands import history as history_command
+from balsa_tools.past import journals
 from tests.control_plane.journal.test_journal import begin, value, writer_of
 
 A, B, C = (f"/configmaps/default/{name}" for name in "abc")

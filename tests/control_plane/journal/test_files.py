@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.journal import writer
-from control_plane.journal.encoder import Recorded
-from control_plane.journal.format import SUFFIX, Kind
-from control_plane.journal.writer import Bounds, JournalWriter
+from balsa_control_plane.journal import writer
+from balsa_control_plane.journal.encoder import Recorded
+from balsa_control_plane.journal.format import SUFFIX, Kind
+from balsa_control_plane.journal.writer import Bounds, JournalWriter
 
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 NOW_MS = 1_800_000_000_000

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.journal import format
-from control_plane.journal.format import Changes, Damaged, Dictionary, Head
+from balsa_control_plane.journal import format
+from balsa_control_plane.journal.format import Changes, Damaged, Dictionary, Head
 from tests.support.tables import outcome
 
 FIRST, SECOND = format.frame(Head(1, 7, 1000, True)), format.frame(Dictionary(b"abcdefg"))

@@ -10,11 +10,11 @@ from pathlib import Path
 import orjson
 import pytest
 
-from control_plane.journal import BadJournal, Journal, Kind, Moment, NoKey, Reference
-from control_plane.journal.encoder import Recorded
-from control_plane.journal.notes import Note
-from control_plane.journal.sealing import Seal
-from control_plane.journal.writer import DAY_MS, Bounds, JournalWriter, take_lock
+from balsa_control_plane.journal import BadJournal, Journal, Kind, Moment, NoKey, Reference
+from balsa_control_plane.journal.encoder import Recorded
+from balsa_control_plane.journal.notes import Note
+from balsa_control_plane.journal.sealing import Seal
+from balsa_control_plane.journal.writer import DAY_MS, Bounds, JournalWriter, take_lock
 
 WEB, OTHER, SECRET = "apps/deployments/default/web", "/pods/default/other", "/secrets/default/password"
 

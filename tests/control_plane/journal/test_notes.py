@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.journal.notes import Note, NoteReader, NoteWriter
+from balsa_control_plane.journal.notes import Note, NoteReader, NoteWriter
 from tests.support.tables import Clock
 
 

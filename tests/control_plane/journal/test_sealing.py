@@ -5,8 +5,8 @@ import resource
 
 import pytest
 
-from component_base.program import durability
-from control_plane.journal.sealing import NoKey, Seal
+from balsa_base.program import durability
+from balsa_control_plane.journal.sealing import NoKey, Seal
 
 
 def test_a_key_is_made_once_and_opens_only_what_it_has_sealed(tmp_path):

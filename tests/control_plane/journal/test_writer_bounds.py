@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.journal import writer as writing
-from control_plane.journal.change import differences
-from control_plane.journal.encoder import Recorded
-from control_plane.journal.format import Kind
-from control_plane.journal.journal import Journal, Moment
-from control_plane.journal.writer import Bounds, JournalWriter
+from balsa_control_plane.journal import writer as writing
+from balsa_control_plane.journal.change import differences
+from balsa_control_plane.journal.encoder import Recorded
+from balsa_control_plane.journal.format import Kind
+from balsa_control_plane.journal.journal import Journal, Moment
+from balsa_control_plane.journal.writer import Bounds, JournalWriter
 
 HOUR_MS = 3_600_000
 BEGAN_MS = 1000 * HOUR_MS

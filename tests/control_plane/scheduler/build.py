@@ -7,21 +7,21 @@ from collections.abc import Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.api.selectors import LabelSelector
-from control_plane.client.clock import Clock
-from control_plane.scheduler import config
-from control_plane.scheduler.cache import Cache
-from control_plane.scheduler.config import ProfileConfig
-from control_plane.scheduler.cycle import Placement, Scheduling
-from control_plane.scheduler.framework.fit_error import FitError
-from control_plane.scheduler.framework.interface import Plugin
-from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
-from control_plane.scheduler.framework.profile import Profile
-from control_plane.scheduler.nominator import Nominator
-from control_plane.scheduler.plugins.registry import PLUGINS
-from control_plane.scheduler.volumes.storage import class_of
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.selectors import LabelSelector
+from balsa_control_plane.client.clock import Clock
+from balsa_control_plane.scheduler import config
+from balsa_control_plane.scheduler.cache import Cache
+from balsa_control_plane.scheduler.config import ProfileConfig
+from balsa_control_plane.scheduler.cycle import Placement, Scheduling
+from balsa_control_plane.scheduler.framework.fit_error import FitError
+from balsa_control_plane.scheduler.framework.interface import Plugin
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo, pod_info
+from balsa_control_plane.scheduler.framework.profile import Profile
+from balsa_control_plane.scheduler.nominator import Nominator
+from balsa_control_plane.scheduler.plugins.registry import PLUGINS
+from balsa_control_plane.scheduler.volumes.storage import class_of
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.support.tables import reparse
 

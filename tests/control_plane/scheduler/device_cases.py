@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
 from tests.control_plane.scheduler.devices import (
     BIG,
     COUNTER_SLICE,

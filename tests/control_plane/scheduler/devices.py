@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
 
 A, B = "a.example.com", "b.example.com"
 BIG = f'device.capacity["{A}"].memory.compareTo(quantity("2Gi")) >= 0'

@@ -8,10 +8,10 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
-from control_plane.api.placement import NO_EXECUTE, NO_SCHEDULE, untolerated
-from control_plane.scheduler.framework.affinity import PodTerm, selector_of
-from control_plane.scheduler.framework.node_info import NodeInfo
-from control_plane.scheduler.framework.pod_info import PodInfo
+from balsa_control_plane.api.placement import NO_EXECUTE, NO_SCHEDULE, untolerated
+from balsa_control_plane.scheduler.framework.affinity import PodTerm, selector_of
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo
 from tests.control_plane.scheduler.build import HOST, World
 
 SPREAD, NEAR = "PodTopologySpread", "InterPodAffinity"

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.scheduler.build import World, expression
 from tests.control_plane.scheduler.notation import nodes_of, pod_of
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.framework.status import Code
-from control_plane.scheduler.plugins import resource_scores
-from control_plane.scheduler.plugins.image_locality import priority
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.framework.status import Code
+from balsa_control_plane.scheduler.plugins import resource_scores
+from balsa_control_plane.scheduler.plugins.image_locality import priority
 from tests.control_plane.scheduler.build import World, node, pod
 
 MIB = 1024 * 1024

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PODS
-from control_plane.scheduler.framework.annotations import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PODS
+from balsa_control_plane.scheduler.framework.annotations import (
     PREFIX,
     amounts,
     deadline_s,

@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.selectors import from_set
-from control_plane.scheduler.cache import Cache
-from control_plane.scheduler.framework.affinity import FORMER_ZONE, REGION
-from control_plane.scheduler.framework.node_info import NodeInfo
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.node_tree import zone_key
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.selectors import from_set
+from balsa_control_plane.scheduler.cache import Cache
+from balsa_control_plane.scheduler.framework.affinity import FORMER_ZONE, REGION
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.node_tree import zone_key
 from tests.control_plane.scheduler.build import HOST, ZONE, near, node, pod
 
 APP = {"app": "x"}

@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler import preemption
-from control_plane.scheduler.deadlines import Deadlines
-from control_plane.scheduler.framework.annotations import DEADLINE, DEADLINE_POLICY
-from control_plane.scheduler.framework.node_info import NodeInfo
-from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
-from control_plane.scheduler.plugins import resource_scores
-from control_plane.scheduler.plugins.deadline_preemption import is_urgent
-from control_plane.scheduler.volumes import binding
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler import preemption
+from balsa_control_plane.scheduler.deadlines import Deadlines
+from balsa_control_plane.scheduler.framework.annotations import DEADLINE, DEADLINE_POLICY
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo, pod_info
+from balsa_control_plane.scheduler.plugins import resource_scores
+from balsa_control_plane.scheduler.plugins.deadline_preemption import is_urgent
+from balsa_control_plane.scheduler.volumes import binding
 from tests.control_plane.scheduler.build import pod
 
 WEIGHTS = (("absent", 7), ("cpu", 3), ("memory", 5))

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.quantity import NANO
-from control_plane.scheduler.dynamic_resources import claims, extended, readiness
-from control_plane.scheduler.dynamic_resources.devices import Capacity
-from control_plane.scheduler.dynamic_resources.errors import ClaimError
-from control_plane.scheduler.dynamic_resources.usage import Usage
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.quantity import NANO
+from balsa_control_plane.scheduler.dynamic_resources import claims, extended, readiness
+from balsa_control_plane.scheduler.dynamic_resources.devices import Capacity
+from balsa_control_plane.scheduler.dynamic_resources.errors import ClaimError
+from balsa_control_plane.scheduler.dynamic_resources.usage import Usage
 from tests.control_plane.scheduler.build import pod
 
 POD = pod(metadata={"uid": "m"})

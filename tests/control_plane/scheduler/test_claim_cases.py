@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.client.gvr import DEVICE_CLASSES, RESOURCE_SLICES
-from control_plane.scheduler.dynamic_resources.claims import MAX_RESERVED
+from balsa_control_plane.client.gvr import DEVICE_CLASSES, RESOURCE_SLICES
+from balsa_control_plane.scheduler.dynamic_resources.claims import MAX_RESERVED
 from tests.control_plane.scheduler.build import HOST, node, pod
 from tests.control_plane.scheduler.devices import (
     BIG,

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler import config
-from control_plane.scheduler.config import API_VERSION, KIND, ConfigError
-from control_plane.scheduler.framework.profile import Profile
-from control_plane.scheduler.plugins import registry
-from control_plane.scheduler.plugins.node_name import NodeName
-from control_plane.scheduler.plugins.registry import PLUGINS
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler import config
+from balsa_control_plane.scheduler.config import API_VERSION, KIND, ConfigError
+from balsa_control_plane.scheduler.framework.profile import Profile
+from balsa_control_plane.scheduler.plugins import registry
+from balsa_control_plane.scheduler.plugins.node_name import NodeName
+from balsa_control_plane.scheduler.plugins.registry import PLUGINS
 from tests.control_plane.scheduler.build import World, names, node, pod
 
 

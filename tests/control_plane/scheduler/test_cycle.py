@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.config import ProfileConfig
-from control_plane.scheduler.cycle import feasible_nodes_to_find
-from control_plane.scheduler.framework.fit_error import FitError
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.plugins.inter_pod_affinity import InterPodAffinity
-from control_plane.scheduler.plugins.pod_topology_spread import PodTopologySpread
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.config import ProfileConfig
+from balsa_control_plane.scheduler.cycle import feasible_nodes_to_find
+from balsa_control_plane.scheduler.framework.fit_error import FitError
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.plugins.inter_pod_affinity import InterPodAffinity
+from balsa_control_plane.scheduler.plugins.pod_topology_spread import PodTopologySpread
 from tests.control_plane.scheduler.build import (
     HOST,
     ZONE,

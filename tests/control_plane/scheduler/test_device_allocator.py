@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.dynamic_resources.allocator import allocate
-from control_plane.scheduler.dynamic_resources.devices import parse_slice
-from control_plane.scheduler.dynamic_resources.errors import RequestError
-from control_plane.scheduler.dynamic_resources.pools import inventory
-from control_plane.scheduler.dynamic_resources.usage import Usage
-from control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.dynamic_resources.allocator import allocate
+from balsa_control_plane.scheduler.dynamic_resources.devices import parse_slice
+from balsa_control_plane.scheduler.dynamic_resources.errors import RequestError
+from balsa_control_plane.scheduler.dynamic_resources.pools import inventory
+from balsa_control_plane.scheduler.dynamic_resources.usage import Usage
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
 from tests.control_plane.scheduler.device_cases import CASES, Case
 from tests.control_plane.scheduler.devices import (
     BIG,

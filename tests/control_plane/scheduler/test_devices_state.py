@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import DEVICE_TAINT_RULES, RESOURCE_CLAIMS, RESOURCE_SLICES
-from control_plane.client.informer import InformerFactory
-from control_plane.scheduler.dynamic_resources.state import InformedDevices
-from control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import DEVICE_TAINT_RULES, RESOURCE_CLAIMS, RESOURCE_SLICES
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_control_plane.scheduler.dynamic_resources.state import InformedDevices
+from balsa_control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.scheduler.devices import D1 as D1_OBJ
 from tests.control_plane.scheduler.devices import D2, A, B, claim, node, slice_of, taken

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
-from control_plane.scheduler.config import ProfileConfig
-from control_plane.scheduler.dynamic_resources.extended import IMPLICIT, asked, backing, claim_for
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
+from balsa_control_plane.scheduler.config import ProfileConfig
+from balsa_control_plane.scheduler.dynamic_resources.extended import IMPLICIT, asked, backing, claim_for
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.devices import A, device, device_class, slice_of
 from tests.control_plane.scheduler.test_scheduler import Cluster

@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager
 import orjson
 from aiohttp import web
 
-from control_plane.scheduler.extenders import ExtenderConfig, Extenders
-from control_plane.scheduler.framework.node_info import NodeInfo
-from control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.extenders import ExtenderConfig, Extenders
+from balsa_control_plane.scheduler.framework.node_info import NodeInfo
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
 from tests.control_plane.scheduler.build import pod
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]

@@ -13,14 +13,14 @@ import orjson
 import pytest
 from aiohttp import web
 
-from certs import tls
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from control_plane.scheduler import config
-from control_plane.scheduler.config import ConfigError, ProfileConfig
-from control_plane.scheduler.extenders import Extenders
-from control_plane.scheduler.scheduler import Scheduler
+from balsa_certs import tls
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from balsa_control_plane.scheduler import config
+from balsa_control_plane.scheduler.config import ConfigError, ProfileConfig
+from balsa_control_plane.scheduler.extenders import Extenders
+from balsa_control_plane.scheduler.scheduler import Scheduler
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.test_scheduler import Cluster
 from tests.control_plane.virtual_clock import settle

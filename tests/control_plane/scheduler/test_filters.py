@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
 from tests.control_plane.scheduler.build import (
     HOST,
     ZONE,

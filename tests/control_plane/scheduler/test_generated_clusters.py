@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.fit_error import FitError
-from control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.fit_error import FitError
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
 from tests.control_plane.scheduler import oracle
 from tests.control_plane.scheduler.build import (
     HOST,

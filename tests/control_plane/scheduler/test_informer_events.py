@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.cache import Cache
-from control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
-from control_plane.scheduler.handlers import Handlers
-from control_plane.scheduler.nominator import Nominator
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.cache import Cache
+from balsa_control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
+from balsa_control_plane.scheduler.handlers import Handlers
+from balsa_control_plane.scheduler.nominator import Nominator
 from tests.control_plane.scheduler.build import node, pod
 
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from component_base.program.process import FatalError, Lifecycle
-from control_plane.scheduler.main import parser, run
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.scheduler.main import parser, run
 from tests.support.waiting import eventually
 
 LAUNCHED = [

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PODS, STORAGE_CLASSES
-from control_plane.scheduler.framework.events import EVERYTHING
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.queue import SchedulingQueue
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PODS, STORAGE_CLASSES
+from balsa_control_plane.scheduler.framework.events import EVERYTHING
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.queue import SchedulingQueue
 from tests.control_plane.scheduler import test_preemption_cases as cases
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.test_scheduler import Cluster

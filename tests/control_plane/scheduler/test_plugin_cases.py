@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.config import ProfileConfig
-from control_plane.scheduler.plugins.node_declared_features import UNSATISFIED
-from control_plane.scheduler.plugins.volume_zone import REASON
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.config import ProfileConfig
+from balsa_control_plane.scheduler.plugins.node_declared_features import UNSATISFIED
+from balsa_control_plane.scheduler.plugins.volume_zone import REASON
 from tests.control_plane.scheduler.build import HOST, ZONE, FakeStorage, World, near, node, pod, spread
 
 MB = 1024 * 1024

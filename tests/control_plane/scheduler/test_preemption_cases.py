@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.fit_error import FitError
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.preemption import Candidate, best
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.fit_error import FitError
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.preemption import Candidate, best
 from tests.control_plane.scheduler.build import HOST, ZONE, World, node, pod
 
 PRIORITIES = {"n": -100, "l": 0, "m": 100, "h": 1000, "v": 10000}

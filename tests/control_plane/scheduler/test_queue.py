@@ -7,11 +7,18 @@ from collections.abc import Sequence
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.events import Action, ClusterEvent, Interest, Kind
-from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
-from control_plane.scheduler.framework.status import Status, unresolvable
-from control_plane.scheduler.queue import ACTIVE, BACKOFF, GATED, UNSCHEDULABLE, QueuedPod, SchedulingQueue
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.events import Action, ClusterEvent, Interest, Kind
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo, pod_info
+from balsa_control_plane.scheduler.framework.status import Status, unresolvable
+from balsa_control_plane.scheduler.queue import (
+    ACTIVE,
+    BACKOFF,
+    GATED,
+    UNSCHEDULABLE,
+    QueuedPod,
+    SchedulingQueue,
+)
 from tests.control_plane.scheduler.build import pod
 from tests.control_plane.virtual_clock import VirtualClock, settle
 
@@ -142,7 +149,7 @@ async def test_an_event_before_the_flight_does_not_count(world: World) -> None:
 
 
 async def test_too_many_events_count_as_all(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.scheduler.queue.MAX_REMEMBERED_EVENTS", 3)
+    monkeypatch.setattr("balsa_control_plane.scheduler.queue.MAX_REMEMBERED_EVENTS", 3)
     info = world.add("a")
     queued = world.take()
     for _ in range(5):

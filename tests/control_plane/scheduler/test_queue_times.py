@@ -7,12 +7,12 @@ from typing import Any, cast
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.clock import Clock
-from control_plane.scheduler.framework.events import EVERYTHING, Action, ClusterEvent, Interest, Kind
-from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
-from control_plane.scheduler.framework.status import Status, unresolvable
-from control_plane.scheduler.queue import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.clock import Clock
+from balsa_control_plane.scheduler.framework.events import EVERYTHING, Action, ClusterEvent, Interest, Kind
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo, pod_info
+from balsa_control_plane.scheduler.framework.status import Status, unresolvable
+from balsa_control_plane.scheduler.queue import (
     ACTIVE,
     BACKOFF,
     GATED,

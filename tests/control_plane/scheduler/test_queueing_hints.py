@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.queue import UNSCHEDULABLE, SchedulingQueue
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.events import Action, ClusterEvent, Kind
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.queue import UNSCHEDULABLE, SchedulingQueue
 from tests.control_plane.scheduler.build import ZONE, World, near, node, pod, spread
 from tests.support.tables import reparse
 

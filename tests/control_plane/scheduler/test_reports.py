@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client.gvr import EVENTS
-from control_plane.scheduler.config import ProfileConfig
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import EVENTS
+from balsa_control_plane.scheduler.config import ProfileConfig
 from tests.control_plane.scheduler.build import ZONE, World, node, pod
 from tests.control_plane.scheduler.test_scheduler import Cluster
 

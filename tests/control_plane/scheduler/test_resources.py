@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler import slim
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.framework.resources import pod_requests
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler import slim
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.framework.resources import pod_requests
 
 MI = 1024 * 1024
 DEFAULT = {"cpu": 100, "memory": 200 * MI}

@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import EVENTS, NAMESPACES, NODES, PODS, REPLICA_SETS
-from control_plane.scheduler import config
-from control_plane.scheduler.config import ProfileConfig
-from control_plane.scheduler.framework.interface import CycleState, PermitPlugin, ReservePlugin
-from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
-from control_plane.scheduler.framework.profile import Profile
-from control_plane.scheduler.framework.status import Code, Status, unschedulable
-from control_plane.scheduler.plugins.registry import PLUGINS
-from control_plane.scheduler.reporting import pod_status_patch
-from control_plane.scheduler.scheduler import Scheduler
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import EVENTS, NAMESPACES, NODES, PODS, REPLICA_SETS
+from balsa_control_plane.scheduler import config
+from balsa_control_plane.scheduler.config import ProfileConfig
+from balsa_control_plane.scheduler.framework.interface import CycleState, PermitPlugin, ReservePlugin
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo, pod_info
+from balsa_control_plane.scheduler.framework.profile import Profile
+from balsa_control_plane.scheduler.framework.status import Code, Status, unschedulable
+from balsa_control_plane.scheduler.plugins.registry import PLUGINS
+from balsa_control_plane.scheduler.reporting import pod_status_patch
+from balsa_control_plane.scheduler.scheduler import Scheduler
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.scheduler.build import HOST, ZONE, near, node, pod
 from tests.control_plane.virtual_clock import VirtualClock, settle

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.selectors import from_set
-from control_plane.scheduler.plugins.image_locality import normalized
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.selectors import from_set
+from balsa_control_plane.scheduler.plugins.image_locality import normalized
 from tests.control_plane.scheduler.build import HOST, ZONE, World, expression, near, node, pod, spread
 
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"

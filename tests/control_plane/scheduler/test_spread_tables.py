@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.selectors import from_set
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.selectors import from_set
 from tests.control_plane.scheduler.build import HOST, World, expression, node_terms, pod
 from tests.control_plane.scheduler.notation import nodes_of, pods_of
 

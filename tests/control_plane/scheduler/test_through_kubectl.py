@@ -83,7 +83,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
 @contextmanager
 def scheduler(api: Harness) -> Iterator[None]:
     config: Path = api.directory / "pki" / "admin.kubeconfig"
-    command = [sys.executable, "-m", "cluster.cli", "scheduler", f"--kubeconfig={config}"]
+    command = [sys.executable, "-m", "balsa_cluster", "scheduler", f"--kubeconfig={config}"]
     with (api.directory / "scheduler.log").open("wb") as log:
         process = subprocess.Popen(
             [*command, "--leader-elect=false", "--secure-port=0"], stdout=log, stderr=log

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.framework.pod_info import pod_info
-from control_plane.scheduler.framework.status import SKIP, Code
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.framework.pod_info import pod_info
+from balsa_control_plane.scheduler.framework.status import SKIP, Code
 from tests.control_plane.scheduler.build import HOST, ZONE, FakeStorage, World, near, node, pod, spread
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"

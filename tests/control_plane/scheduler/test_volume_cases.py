@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
-from control_plane.scheduler.volumes.binding import BOUND_BY_CONTROLLER
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
+from balsa_control_plane.scheduler.volumes.binding import BOUND_BY_CONTROLLER
 from tests.control_plane.scheduler.build import node
 from tests.control_plane.scheduler.test_scheduler import Cluster
 from tests.control_plane.scheduler.test_volumes import (

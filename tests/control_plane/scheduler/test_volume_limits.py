@@ -10,8 +10,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.scheduler.volumes.migration import Place, place_of
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.scheduler.volumes.migration import Place, place_of
 from tests.control_plane.scheduler.build import ZONE, FakeStorage, World, node, pod
 
 EBS, GCE, OLD = "ebs.csi.aws.com", "pd.csi.storage.gke.io", "kubernetes.io/aws-ebs"

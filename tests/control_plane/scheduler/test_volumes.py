@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     EVENTS,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -16,7 +16,7 @@ from control_plane.client.gvr import (
     PODS,
     STORAGE_CLASSES,
 )
-from control_plane.scheduler.volumes.binding import BIND_COMPLETED, SELECTED_NODE
+from balsa_control_plane.scheduler.volumes.binding import BIND_COMPLETED, SELECTED_NODE
 from tests.control_plane.scheduler.build import HOST, ZONE, FakeStorage, World, node, pod
 from tests.control_plane.scheduler.test_scheduler import Cluster
 from tests.control_plane.virtual_clock import settle

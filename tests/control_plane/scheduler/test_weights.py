@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
-from control_plane.scheduler.extenders import Extender
-from control_plane.scheduler.plugins.registry import DEFAULT_PLUGINS
-from control_plane.scheduler.plugins.resource_scores import _balance
+from balsa_control_plane.scheduler.extenders import Extender
+from balsa_control_plane.scheduler.plugins.registry import DEFAULT_PLUGINS
+from balsa_control_plane.scheduler.plugins.resource_scores import _balance
 
 
 def test_the_weights_of_the_default_profile() -> None:

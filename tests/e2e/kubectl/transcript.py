@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from component_base.program.overload import Deadline
+from balsa_base.program.overload import Deadline
 from tests.support.kubectl import Kubectl
 
 DEADLINE_S = 30.0

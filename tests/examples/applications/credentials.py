@@ -9,9 +9,8 @@ import subprocess
 import sys
 import tempfile
 
+from balsa_certs.ca import CertificateAuthority, private_pem
 from balsa_cluster import Cluster
-from balsa_cluster.balsa import COMMAND
-from certs.ca import CertificateAuthority, private_pem
 
 RBAC = "rbac.authorization.k8s.io"
 # Its argument says when it reads the token: `once`, `each` time, or `after-401`. With `exits` a 401 ends it.
@@ -130,7 +129,7 @@ def deploy(cluster: Cluster, *workloads: dict) -> None:
 
 def chaos(cluster: Cluster, *words: str) -> dict:
     """Run `balsa chaos`, and return its outcome."""
-    command = [sys.executable, "-P", COMMAND, "chaos", "--output=json", *words]
+    command = [sys.executable, "-P", "-m", "balsa_cluster", "chaos", "--output=json", *words]
     with tempfile.TemporaryDirectory() as directory:
         environment = os.environ | cluster.environment
         done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, check=False)

@@ -24,12 +24,11 @@ from queue import SimpleQueue
 from typing import NamedTuple
 
 from balsa_cluster import Cluster
-from balsa_cluster.balsa import COMMAND
-from cluster.chaos import aim, default_plan
-from cluster.chaos.plan import Settings
-from cluster.client import ClusterClient
-from cluster.home import Home
-from cluster.state import spec_file
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_tools.chaos import aim, default_plan
+from balsa_tools.chaos.plan import Settings
 from tests.examples.applications import manifests
 from tests.examples.applications.manifests import Application
 
@@ -134,7 +133,7 @@ def run_chaos(cluster: Cluster, name: str, words: list[str]) -> tuple[dict, floa
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory() as directory:
         done = subprocess.run(
-            [sys.executable, "-P", COMMAND, "chaos", "-o", "json", *words],
+            [sys.executable, "-P", "-m", "balsa_cluster", "chaos", "-o", "json", *words],
             cwd=directory,
             env=os.environ | cluster.environment | variables,
             capture_output=True,

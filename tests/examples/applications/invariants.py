@@ -2,8 +2,8 @@
 
 import os
 
-from cluster.client import ClusterClient
-from cluster.state import spec_file
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.state import spec_file
 
 CLIENT = ClusterClient(*spec_file.existing(), timeout_s=1)
 acknowledged = {}

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from balsa_cluster import Cluster
-from balsa_cluster.balsa import COMMAND
 from tests.examples.applications import gallery
 from tests.examples.applications.gallery import MAX_RUN_S, Trial
 from tests.examples.servers import manifests, programs
@@ -21,7 +20,8 @@ START_TIMEOUT_S = 180
 SMOKE_TEST = (
     sys.executable,
     "-P",
-    str(COMMAND),
+    "-m",
+    "balsa_cluster",
     "net",
     "curl",
     "-fsS",

@@ -11,7 +11,7 @@ from urllib.parse import quote, quote_from_bytes
 
 import orjson
 
-from control_plane.api import protobuf
+from balsa_control_plane.api import protobuf
 from tests.fuzz.apiserver import tunnels
 from tests.fuzz.apiserver.requests import (
     COLLECTIONS,

@@ -19,9 +19,9 @@ from typing import Any
 
 import orjson
 
-from certs.kubeconfig import KubeConfig
-from cluster.home import Home
-from control_plane.client.client import Client
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.client.client import Client
+from balsa_launcher.home import Home
 from tests.fuzz import small_cluster
 
 CHECKS = (

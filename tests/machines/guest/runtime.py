@@ -8,9 +8,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from node.network.interface import PodNetwork
-from node.runtime.interface import ContainerConfig, Resources, SandboxConfig, SecurityContext
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.network.interface import PodNetwork
+from balsa_node.runtime.interface import ContainerConfig, Resources, SandboxConfig, SecurityContext
+from balsa_node.runtime.process.runtime import ProcessRuntime
 
 POLL_INTERVAL_S = 0.1
 CONTAINERS: dict[str, tuple[str, dict[str, Any]]] = {

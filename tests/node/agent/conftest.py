@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.support import builders
 
 

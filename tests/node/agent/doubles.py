@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from control_plane.api.meta import Object
-from node.agent.handlers import Result, Target
-from node.agent.references import Ref
-from node.images.interface import NOBODY, HeldImage, PullRequest
-from node.runtime.interface import (
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent.handlers import Result, Target
+from balsa_node.agent.references import Ref
+from balsa_node.images.interface import NOBODY, HeldImage, PullRequest
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     ContainerStatus,

@@ -10,15 +10,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
-from certs.ca import CertificateAuthority
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import GVR
-from node.agent import access
-from node.agent.access import Access
-from node.agent.errors import Forbidden, Unauthorized
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import GVR
+from balsa_node.agent import access
+from balsa_node.agent.access import Access
+from balsa_node.agent.errors import Forbidden, Unauthorized
 from tests.certs.hierarchy import issue
 from tests.control_plane.virtual_clock import VirtualClock
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import admission, dynamic_resources
-from node.agent.errors import Rejected
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import admission, dynamic_resources
+from balsa_node.agent.errors import Rejected
 from tests.node.agent.conftest import make_pod, sidecar
 
 

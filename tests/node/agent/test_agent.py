@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from certs import tls
-from control_plane.api import skipped_time
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.agent import restart
-from node.agent.volumes import cleanup
-from node.runtime.interface import ContainerState
+from balsa_certs import tls
+from balsa_control_plane.api import skipped_time
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.agent import restart
+from balsa_node.agent.volumes import cleanup
+from balsa_node.runtime.interface import ContainerState
 from tests.node.agent.whole_agent import Node, wanted
 from tests.support.waiting import eventually
 

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.meta import Object
-from control_plane.controllers import node_fit, taint_eviction
-from node.agent import admission
-from node.agent.errors import Rejected
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers import node_fit, taint_eviction
+from balsa_node.agent import admission
+from balsa_node.agent.errors import Rejected
 from tests.control_plane.scheduler.build import World
 from tests.control_plane.scheduler.build import node as make_node
 from tests.control_plane.scheduler.build import pod as make_pod

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from node.agent.volumes.atomic_writer import write
-from node.agent.volumes.payload import File
+from balsa_node.agent.volumes.atomic_writer import write
+from balsa_node.agent.volumes.payload import File
 
 
 def mode(path: Path) -> int:
@@ -43,7 +43,7 @@ def test_a_group_may_read_all_and_is_inherited(tmp_path: Path, group: int | None
 
 
 def test_without_the_right_no_file_is_given_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.agent.volumes.ownership.may_chown", lambda: False)
+    monkeypatch.setattr("balsa_node.agent.volumes.ownership.may_chown", lambda: False)
     write(tmp_path, {"key": File(b"1", user=4321)}, 4321)
     assert 4321 not in ((found := (tmp_path / "key").stat()).st_uid, found.st_gid)
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from node.agent import qos
-from node.runtime.interface import PodResources
+from balsa_node.agent import qos
+from balsa_node.runtime.interface import PodResources
 
 
 def pod_of(*containers: dict[str, Any], **whole: dict[str, str]) -> dict[str, Any]:

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from component_base.program import faults
-from control_plane.client.gvr import NODES
-from node.agent import chaos_cordon
+from balsa_base.program import faults
+from balsa_control_plane.client.gvr import NODES
+from balsa_node.agent import chaos_cordon
 from tests.control_plane.fakeapi.server import FakeApi
 
 

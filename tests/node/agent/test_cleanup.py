@@ -10,9 +10,9 @@ from unittest import mock
 
 import pytest
 
-from node import linux
-from node.agent.errors import VolumeError
-from node.agent.volumes.cleanup import remove
+from balsa_node import linux
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes.cleanup import remove
 
 
 def remove_without_capabilities(path: Path) -> None:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import confinement
-from node.agent.confinement import SeccompProfiles
-from node.agent.errors import Rejected
-from node.runtime.interface import RUNTIME_DEFAULT, SecurityContext
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import confinement
+from balsa_node.agent.confinement import SeccompProfiles
+from balsa_node.agent.errors import Rejected
+from balsa_node.runtime.interface import RUNTIME_DEFAULT, SecurityContext
 from tests.node.agent.conftest import make_pod
 
 DEFAULT = {"type": "RuntimeDefault"}

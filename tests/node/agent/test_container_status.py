@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from node.agent import container_status, resize, rounds, settling
-from node.agent.pod_spec import Role
-from node.agent.view import BACKOFF_ANNOTATION, Host, Problem, View
-from node.runtime.interface import (
+from balsa_node.agent import container_status, resize, rounds, settling
+from balsa_node.agent.pod_spec import Role
+from balsa_node.agent.view import BACKOFF_ANNOTATION, Host, Problem, View
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     ContainerStatus,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 
-from node.agent import stats
-from node.agent.container_usage import Kernel, own_cgroups
-from node.runtime.interface import ContainerState
+from balsa_node.agent import stats
+from balsa_node.agent.container_usage import Kernel, own_cgroups
+from balsa_node.runtime.interface import ContainerState
 
 PROCESS = {
     "proc/7/status": "Name:\tsleep\nVmRSS:\t 8 kB\nRssAnon:\t 3 kB\nThreads:\t2\n",

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from node.agent import node_shutdown, pod_ground, probes
-from node.agent.handlers import Result, Target
-from node.agent.probe_state import Kind
+from balsa_node.agent import node_shutdown, pod_ground, probes
+from balsa_node.agent.handlers import Result, Target
+from balsa_node.agent.probe_state import Kind
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.support.tables import Clock
 

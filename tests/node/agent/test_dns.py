@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from node.agent import dns
-from node.agent.dns import DnsSettings
-from node.agent.flags import parser
-from node.agent.main import name_servers
-from node.dns.resolv_conf import ResolvConf
-from node.dns.upstream import Server
-from node.offline import is_offline
+from balsa_node.agent import dns
+from balsa_node.agent.dns import DnsSettings
+from balsa_node.agent.flags import parser
+from balsa_node.agent.main import name_servers
+from balsa_node.dns.resolv_conf import ResolvConf
+from balsa_node.dns.upstream import Server
+from balsa_node.offline import is_offline
 
 REQUIRED = ("kubeconfig", "root-dir", "tls-cert-file", "tls-private-key-file", "client-ca-file")
 HOST = """# written by a program

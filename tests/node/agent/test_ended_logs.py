@@ -7,7 +7,7 @@ from pathlib import Path
 import orjson
 import pytest
 
-from node.agent.ended_logs import ABOUT, EARLIER, EARLIER_LIMIT_BYTES, KEEP_S, EndedLogs, keep_attempt
+from balsa_node.agent.ended_logs import ABOUT, EARLIER, EARLIER_LIMIT_BYTES, KEEP_S, EndedLogs, keep_attempt
 
 
 def ended(root: Path, name: str, text: str = "x" * 100) -> Path:

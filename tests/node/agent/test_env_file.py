@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import env_file
-from node.agent.errors import ConfigError
-from node.agent.volumes import empty_dir
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import env_file
+from balsa_node.agent.errors import ConfigError
+from balsa_node.agent.volumes import empty_dir
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world
 from tests.support.waiting import eventually

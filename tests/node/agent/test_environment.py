@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import environment
-from node.agent.downward import NodeFacts
-from node.agent.environment import Sources
-from node.agent.errors import ConfigError
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import environment
+from balsa_node.agent.downward import NodeFacts
+from balsa_node.agent.environment import Sources
+from balsa_node.agent.errors import ConfigError
 from tests.node.agent.conftest import make_pod
 
 OBJECTS = {

@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.quantity import parse
-from node.agent import machine, node_object, qos, stats
-from node.agent.eviction import usage
-from node.agent.eviction.ranking import ContainerUse
-from node.agent.eviction.thresholds import parse_thresholds
-from node.agent.node_object import Disk, Health, Settings
-from node.agent.volumes import usage as volume_usage
-from node.agent.volumes.interface import Volume
-from node.images.interface import HeldImage
-from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, DiskUsage, Mount
+from balsa_control_plane.api.quantity import parse
+from balsa_node.agent import machine, node_object, qos, stats
+from balsa_node.agent.eviction import usage
+from balsa_node.agent.eviction.ranking import ContainerUse
+from balsa_node.agent.eviction.thresholds import parse_thresholds
+from balsa_node.agent.node_object import Disk, Health, Settings
+from balsa_node.agent.volumes import usage as volume_usage
+from balsa_node.agent.volumes.interface import Volume
+from balsa_node.images.interface import HeldImage
+from balsa_node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, DiskUsage, Mount
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_node_status import MACHINE
 from tests.node.fake_kernel import Kernel

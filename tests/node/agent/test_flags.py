@@ -10,14 +10,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from component_base.program.process import FatalError
-from node.agent import image_flags, main
-from node.agent.image_keeper import CollectionPolicy
-from node.agent.plugins import mounts
-from node.dns.upstream import HostServers
-from node.runtime import leftovers
-from node.runtime.cri import choice
-from node.runtime.interface import ContainerConfig, RuntimeError_, SandboxConfig
+from balsa_base.program.process import FatalError
+from balsa_node.agent import image_flags, main
+from balsa_node.agent.image_keeper import CollectionPolicy
+from balsa_node.agent.plugins import mounts
+from balsa_node.dns.upstream import HostServers
+from balsa_node.runtime import leftovers
+from balsa_node.runtime.cri import choice
+from balsa_node.runtime.interface import ContainerConfig, RuntimeError_, SandboxConfig
 from tests.node.agent.doubles import FakeRuntime
 from tests.node.runtime.no_network import NoNetwork
 from tests.support.tables import awaited, outcome

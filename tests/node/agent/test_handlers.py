@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from component_base.transport.http2_frames import PREFACE
-from control_plane.api.meta import Object
-from node.agent.handlers import Handlers, Result, Target
+from balsa_base.transport.http2_frames import PREFACE
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent.handlers import Handlers, Result, Target
 from tests.node.agent.doubles import FakeRuntime, HostNetwork
 
 

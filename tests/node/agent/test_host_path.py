@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import container_files
-from node.agent.errors import VolumeError
-from node.agent.plugins.places import Places
-from node.agent.volumes import host_mounts, host_path, node_paths, path_record, system_paths
-from node.agent.volumes.interface import Volume
-from node.agent.volumes.manager import VolumeManager
-from node.agent.volumes.node_paths import NodePaths
-from node.runtime.interface import ContainerConfig, Mount
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import container_files
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.volumes import host_mounts, host_path, node_paths, path_record, system_paths
+from balsa_node.agent.volumes.interface import Volume
+from balsa_node.agent.volumes.manager import VolumeManager
+from balsa_node.agent.volumes.node_paths import NodePaths
+from balsa_node.runtime.interface import ContainerConfig, Mount
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_volumes import Cluster, as_root, pod_with
 from tests.support import builders
@@ -218,7 +218,7 @@ async def test_an_empty_dir_gets_the_group_once(cluster: Cluster, places: Places
 
 
 def test_sys_has_the_interfaces_of_the_node(places: Places, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.agent.plugins.mounts.mount_sysfs", lambda *_: True)
+    monkeypatch.setattr("balsa_node.agent.plugins.mounts.mount_sysfs", lambda *_: True)
     paths = NodePaths(places, "/netns")
     inner = paths.find("/sys").inner
     assert {name: each.path for name, each in inner.items()} == {
@@ -237,7 +237,7 @@ def test_otherwise_sys_is_the_machines(
     places: Places, monkeypatch, path: str, netns: str | None, mounted: list
 ) -> None:
     tried = []
-    monkeypatch.setattr("node.agent.plugins.mounts.mount_sysfs", lambda it, _: tried.append(it))
+    monkeypatch.setattr("balsa_node.agent.plugins.mounts.mount_sysfs", lambda it, _: tried.append(it))
     expected = Volume(Path(path), node_path="/" if path == "/" else "")
     assert (NodePaths(places, netns).find(path), tried) == (expected, mounted)
 

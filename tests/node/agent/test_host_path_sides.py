@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from node.agent import machine
-from node.agent.errors import VolumeError
-from node.agent.plugins.places import Places
-from node.agent.volumes import (
+from balsa_node.agent import machine
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.volumes import (
     host_mounts,
     host_path,
     node_paths,
@@ -22,12 +22,12 @@ from node.agent.volumes import (
     pod_files,
     system_paths,
 )
-from node.agent.volumes.interface import Volume
-from node.agent.volumes.manager import VolumeManager
-from node.agent.volumes.path_record import Record, Sides
-from node.runtime import boot, leftovers
-from node.runtime.interface import Mount
-from node.runtime.process.pod_mounts import PodMounts, View
+from balsa_node.agent.volumes.interface import Volume
+from balsa_node.agent.volumes.manager import VolumeManager
+from balsa_node.agent.volumes.path_record import Record, Sides
+from balsa_node.runtime import boot, leftovers
+from balsa_node.runtime.interface import Mount
+from balsa_node.runtime.process.pod_mounts import PodMounts, View
 from tests.node.agent.test_volumes import Cluster, pod_with
 
 FORMAT_1 = '{"format":1,"prefers_machine":true,"paths":{"/usr/share":"node","/usr/lib":"machine"}}'

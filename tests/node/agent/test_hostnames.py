@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.agent import hostnames
-from node.agent.errors import ConfigError
+from balsa_node.agent import hostnames
+from balsa_node.agent.errors import ConfigError
 
 FULL = "zk-0.peers.shop.svc.cluster.local"
 

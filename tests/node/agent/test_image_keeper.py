@@ -8,15 +8,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent.image_keeper import (
+from balsa_node.agent.image_keeper import (
     COLLECT_INTERVAL_S,
     CollectionPolicy,
     ImageKeeper,
     bytes_to_free,
 )
-from node.agent.node_object import Disk
-from node.images.interface import HeldImage
-from node.runtime.interface import ContainerConfig, RuntimeError_, SandboxConfig
+from balsa_node.agent.node_object import Disk
+from balsa_node.images.interface import HeldImage
+from balsa_node.runtime.interface import ContainerConfig, RuntimeError_, SandboxConfig
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.agent.doubles import FakeRuntime
 

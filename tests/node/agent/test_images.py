@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import image_pulls, run_as
-from node.agent.errors import ConfigError
-from node.images import credentials
-from node.images.credentials import Credentials
-from node.runtime.interface import ImageError, ImageStatus
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import image_pulls, run_as
+from balsa_node.agent.errors import ConfigError
+from balsa_node.images import credentials
+from balsa_node.images.credentials import Credentials
+from balsa_node.runtime.interface import ImageError, ImageStatus
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world

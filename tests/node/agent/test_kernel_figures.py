@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.agent.container_usage import TICKS_PER_S, Kernel
+from balsa_node.agent.container_usage import TICKS_PER_S, Kernel
 
 PERIODS = {
     "cpu_cfs_periods_total": 7,

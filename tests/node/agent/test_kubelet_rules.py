@@ -11,17 +11,17 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent import container_files, image_pulls, log_request, pod_ground, unsupported
-from node.agent.errors import VolumeError, VolumeErrors
-from node.agent.handlers import Handlers
-from node.agent.manager import PodManager
-from node.agent.starter import Failed, Starter
-from node.agent.view import Outcome, Problem
-from node.images.errors import InvalidName
-from node.images.reference import normalise
-from node.network.errors import FilterError
-from node.runtime.cri import requests
-from node.runtime.interface import (
+from balsa_node.agent import container_files, image_pulls, log_request, pod_ground, unsupported
+from balsa_node.agent.errors import VolumeError, VolumeErrors
+from balsa_node.agent.handlers import Handlers
+from balsa_node.agent.manager import PodManager
+from balsa_node.agent.starter import Failed, Starter
+from balsa_node.agent.view import Outcome, Problem
+from balsa_node.images.errors import InvalidName
+from balsa_node.images.reference import normalise
+from balsa_node.network.errors import FilterError
+from balsa_node.runtime.cri import requests
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     ExecResult,
@@ -30,7 +30,7 @@ from node.runtime.interface import (
     RuntimeError_,
     StartError,
 )
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.agent import doubles
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.test_pod_worker import World

@@ -8,13 +8,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.api import lost_volumes
-from control_plane.client import gvr
-from control_plane.client.clock import SystemClock
-from control_plane.client.errors import ConnectionFailed
-from node.agent.errors import VolumeError
-from node.agent.volumes import cleanup, local_path
-from node.agent.volumes.local_path import LocalVolumes
+from balsa_control_plane.api import lost_volumes
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.clock import SystemClock
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes import cleanup, local_path
+from balsa_node.agent.volumes.local_path import LocalVolumes
 from tests.node.agent import whole_agent
 from tests.support import builders
 from tests.support.waiting import eventually

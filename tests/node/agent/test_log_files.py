@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from node.agent import container_files, cri_log, ended_logs
-from node.agent.errors import LogError
-from node.agent.log_request import LogOptions, container_id
-from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus
+from balsa_node.agent import container_files, cri_log, ended_logs
+from balsa_node.agent.errors import LogError
+from balsa_node.agent.log_request import LogOptions, container_id
+from balsa_node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus
 from tests.node.agent.conftest import make_pod
 from tests.support.tables import outcome, parsed
 

@@ -8,11 +8,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import cri_log, log_reader, log_request
-from node.agent.errors import LogError
-from node.agent.log_request import LogOptions
-from node.runtime.interface import RuntimeError_
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import cri_log, log_reader, log_request
+from balsa_node.agent.errors import LogError
+from balsa_node.agent.log_request import LogOptions
+from balsa_node.runtime.interface import RuntimeError_
 from tests.support.waiting import eventually, stretched
 
 

@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from component_base.program.process import FatalError, Lifecycle
-from node.agent import main as node
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_node.agent import main as node
 
 
 @pytest.fixture
@@ -55,8 +55,8 @@ def test_a_signal_while_it_starts_ends_it(flags: list[str], after_s: float) -> N
     """In an interpreter of its own: a fork of this one crashes if an earlier test has left gRPC's threads."""
     # One that waited its grace period out would hang.
     script = (
-        "import sys; from component_base.program import process; process.GRACE_PERIOD_S = 3600; "
-        "from node.agent.main import main; print(flush=True); sys.exit(main(sys.argv[1:]))"
+        "import sys; from balsa_base.program import process; process.GRACE_PERIOD_S = 3600; "
+        "from balsa_node.agent.main import main; print(flush=True); sys.exit(main(sys.argv[1:]))"
     )
     command = [sys.executable, "-c", script, *flags]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:

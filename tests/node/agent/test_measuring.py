@@ -11,14 +11,14 @@ from types import SimpleNamespace
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.agent import cadvisor, stats
-from node.agent.container_usage import ContainerUsage, Kernel
-from node.agent.eviction import usage
-from node.agent.eviction.pressure import Observation
-from node.agent.eviction.ranking import ContainerUse
-from node.agent.node_object import Disk
-from node.disk_usage import tree
-from node.runtime.interface import (
+from balsa_node.agent import cadvisor, stats
+from balsa_node.agent.container_usage import ContainerUsage, Kernel
+from balsa_node.agent.eviction import usage
+from balsa_node.agent.eviction.pressure import Observation
+from balsa_node.agent.eviction.ranking import ContainerUse
+from balsa_node.agent.node_object import Disk
+from balsa_node.disk_usage import tree
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     ContainerStatus,

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.agent import metrics
+from balsa_node.agent import metrics
 
 
 def test_an_end_is_counted_once_also_where_it_shows_in_the_last_state_only(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from control_plane.client import gvr
+from balsa_control_plane.client import gvr
 from tests.node.agent.conftest import sidecar
 from tests.node.agent.whole_agent import Node, wanted
 from tests.support.waiting import eventually

@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.api.quantity import parse
-from node.agent import node_object, node_size, stats
-from node.agent.node_limits import NodeLimits
-from node.agent.node_size import NodeSize
-from node.runtime.interface import PodResources, Resources
-from node.runtime.process.limits import Limiter
-from node.runtime.process.shim import cgroups
+from balsa_control_plane.api.quantity import parse
+from balsa_node.agent import node_object, node_size, stats
+from balsa_node.agent.node_limits import NodeLimits
+from balsa_node.agent.node_size import NodeSize
+from balsa_node.runtime.interface import PodResources, Resources
+from balsa_node.runtime.process.limits import Limiter
+from balsa_node.runtime.process.shim import cgroups
 from tests.node.agent.test_figures import container
 from tests.node.agent.test_node_status import MACHINE
 

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.errors import ConnectionFailed
-from node.agent.node_object import Disk, Health, Machine, Settings
-from node.agent.node_status import NodeStatus
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_node.agent.node_object import Disk, Health, Machine, Settings
+from balsa_node.agent.node_status import NodeStatus
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.agent.doubles import FakeEvents

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from node.agent.not_isolated import WHY, Machine, has_other_files, refusal
-from node.runtime.interface import Mount
+from balsa_node.agent.not_isolated import WHY, Machine, has_other_files, refusal
+from balsa_node.runtime.interface import Mount
 
 USER = Machine(1000, 1000, False, lambda path, _: path == "/taken")
 ROOT = Machine(0, 0, True, USER.has_files)

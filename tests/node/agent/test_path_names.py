@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.agent import path_names
-from node.agent.errors import VolumeError
-from node.agent.manager import PodManager
-from node.agent.volumes import csi
+from balsa_node.agent import path_names
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.manager import PodManager
+from balsa_node.agent.volumes import csi
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_volumes import Cluster, pod_with
 

@@ -12,16 +12,16 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.errors import ClientError
-from node.agent import pod_certificates
-from node.agent.errors import VolumeError
-from node.agent.pod_certificates import PodCertificates
-from node.agent.volumes import projected
-from node.agent.volumes.interface import Request, Volume
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.errors import ClientError
+from balsa_node.agent import pod_certificates
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.pod_certificates import PodCertificates
+from balsa_node.agent.volumes import projected
+from balsa_node.agent.volumes.interface import Request, Volume
 from tests.control_plane.api.test_pod_certificates import SOURCE, ended, issued
 from tests.control_plane.apiserver.admission.test_pod_certificates import REQUESTS, add_pod
 from tests.control_plane.apiserver.local import Local

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.client.client import Client
-from control_plane.client.gvr import PODS
-from node.agent.pod_deletion import delete_terminated, is_gone
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import PODS
+from balsa_node.agent.pod_deletion import delete_terminated, is_gone
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.builders import pod
 

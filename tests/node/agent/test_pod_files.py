@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from node.agent.plugins.places import Places
-from node.agent.volumes import pod_files
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.volumes import pod_files
 
 OWN, OF_DRIVER = "volumes/kubernetes.io~empty-dir/a/file", "volumes/kubernetes.io~csi/b/mount/file"
 

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
-from node.agent.pod_observer import PodObserver
-from node.runtime.interface import (
+from balsa_node.agent.pod_observer import PodObserver
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     ContainerStatus,

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent.settling import SETTLED_AFTER_S
-from node.agent.view import (
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent.settling import SETTLED_AFTER_S
+from balsa_node.agent.view import (
     BackOff,
     CreateSandbox,
     Finish,

@@ -7,7 +7,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from node.agent.view import Probes
+from balsa_node.agent.view import Probes
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.world import PodWorld
 

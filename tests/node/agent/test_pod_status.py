@@ -6,12 +6,12 @@ import dataclasses
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.validation.pod_status import _validate_transitions
-from node.agent import pod_conditions
-from node.agent.settling import SETTLED_AFTER_S
-from node.agent.view import Outcome, Probes
-from node.runtime.interface import ContainerUser, SandboxState
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.validation.pod_status import _validate_transitions
+from balsa_node.agent import pod_conditions
+from balsa_node.agent.settling import SETTLED_AFTER_S
+from balsa_node.agent.view import Outcome, Probes
+from balsa_node.runtime.interface import ContainerUser, SandboxState
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.test_pod_state import up
 from tests.node.agent.world import PodWorld

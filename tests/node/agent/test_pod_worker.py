@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.clock import SystemClock
-from node.agent import settling
-from node.agent.confinement import SeccompProfiles
-from node.agent.downward import NodeFacts
-from node.agent.manager import PodManager
-from node.agent.parts import Parts
-from node.agent.pod_worker import PodWorker
-from node.agent.view import Host, Outcome
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.clock import SystemClock
+from balsa_node.agent import settling
+from balsa_node.agent.confinement import SeccompProfiles
+from balsa_node.agent.downward import NodeFacts
+from balsa_node.agent.manager import PodManager
+from balsa_node.agent.parts import Parts
+from balsa_node.agent.pod_worker import PodWorker
+from balsa_node.agent.view import Host, Outcome
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.doubles import FakeEvents, FakeObjects, FakeProber, FakeRuntime, FakeStatus, FakeVolumes
 from tests.support.waiting import eventually

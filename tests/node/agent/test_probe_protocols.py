@@ -14,10 +14,10 @@ import h2.connection
 import h2.events
 import pytest
 
-from component_base.transport.http2_frames import literal
-from node.agent import handlers, http_get
-from node.agent.handlers import Handlers, Result, Target
-from node.runtime.interface import ExecResult
+from balsa_base.transport.http2_frames import literal
+from balsa_node.agent import handlers, http_get
+from balsa_node.agent.handlers import Handlers, Result, Target
+from balsa_node.runtime.interface import ExecResult
 from tests.support.tables import Clock, outcome
 
 TARGET = Target(

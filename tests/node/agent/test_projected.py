@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent.volumes import atomic_writer, ownership, projected, trust_bundle
-from node.agent.volumes.interface import Request
+from balsa_node.agent.volumes import atomic_writer, ownership, projected, trust_bundle
+from balsa_node.agent.volumes.interface import Request
 
 BUNDLE = {"clusterTrustBundle": {"name": "absent", "optional": True, "path": "ca"}}
 

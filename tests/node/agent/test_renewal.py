@@ -5,12 +5,12 @@ import base64
 
 import pytest
 
-from component_base.program import faults
-from control_plane.client.clock import SystemClock
-from node.agent.pod_spec import uid
-from node.agent.tokens import Token
-from node.agent.volumes import renewal
-from node.agent.volumes.refresher import Refresher
+from balsa_base.program import faults
+from balsa_control_plane.client.clock import SystemClock
+from balsa_node.agent.pod_spec import uid
+from balsa_node.agent.tokens import Token
+from balsa_node.agent.volumes import renewal
+from balsa_node.agent.volumes.refresher import Refresher
 from tests.node.agent.test_tokens import WEB, Issuer
 from tests.node.agent.test_volumes import cluster, pod_with  # noqa: F401
 from tests.support.waiting import eventually

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.agent import pod_state, resize, status_patch
-from node.agent.resize import NO_RESIZE, Pending, Resizing, Trouble
-from node.agent.settling import SETTLED_AFTER_S
-from node.agent.view import ResizeContainer, StopContainer
-from node.runtime.interface import BelowUsage, PodResources, Resources
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.agent import pod_state, resize, status_patch
+from balsa_node.agent.resize import NO_RESIZE, Pending, Resizing, Trouble
+from balsa_node.agent.settling import SETTLED_AFTER_S
+from balsa_node.agent.view import ResizeContainer, StopContainer
+from balsa_node.runtime.interface import BelowUsage, PodResources, Resources
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
 from tests.node.agent.world import PodWorld

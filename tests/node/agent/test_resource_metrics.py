@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.agent import resource_metrics
+from balsa_node.agent import resource_metrics
 
 USED = {"cpu": {"usageCoreNanoSeconds": 1_500_000_000}, "memory": {"workingSetBytes": 4096}}
 CONTAINER = {"name": "main", "startTime": "1970-01-01T00:01:40Z", **USED}

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import rounds
-from node.agent.settling import SETTLED_AFTER_S
-from node.agent.view import StopContainer
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import rounds
+from balsa_node.agent.settling import SETTLED_AFTER_S
+from balsa_node.agent.view import StopContainer
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.test_pod_state import up
 from tests.node.agent.world import PodWorld

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent.pod_spec import Role
-from node.agent.settling import SETTLED_AFTER_S
-from node.agent.view import Probes, StartContainer
-from node.runtime.interface import ContainerState
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent.pod_spec import Role
+from balsa_node.agent.settling import SETTLED_AFTER_S
+from balsa_node.agent.view import Probes, StartContainer
+from balsa_node.runtime.interface import ContainerState
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.world import PodWorld
 

@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.api import lost_volumes
-from control_plane.api.meta import Object
-from control_plane.client.clock import SystemClock
-from control_plane.controllers.volumes.local_path import make_volume
-from node.agent.downward import NodeFacts
-from node.agent.errors import VolumeError
-from node.agent.volumes.interface import Services
-from node.agent.volumes.local_path import LocalVolumes, is_shared
-from node.agent.volumes.manager import VolumeManager
+from balsa_control_plane.api import lost_volumes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.clock import SystemClock
+from balsa_control_plane.controllers.volumes.local_path import make_volume
+from balsa_node.agent.downward import NodeFacts
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes.interface import Services
+from balsa_node.agent.volumes.local_path import LocalVolumes, is_shared
+from balsa_node.agent.volumes.manager import VolumeManager
 from tests.control_plane.controllers.test_shared_volumes import SHARED, asking, of_machine
 from tests.node.agent.test_volumes import pod_with
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from node.agent.downward import NodeFacts
-from node.agent.errors import MountError
-from node.agent.volumes import single_pod
-from node.agent.volumes.interface import Services
-from node.agent.volumes.manager import VolumeManager
+from balsa_node.agent.downward import NodeFacts
+from balsa_node.agent.errors import MountError
+from balsa_node.agent.volumes import single_pod
+from balsa_node.agent.volumes.interface import Services
+from balsa_node.agent.volumes.manager import VolumeManager
 
 REFUSAL = "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
 

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.quantity import parse
-from node.agent import node_object, probe_state, qos, status_patch
-from node.agent.eviction.thresholds import parse_thresholds
-from node.agent.node_object import Disk, Health, Machine, Settings
-from node.agent.probe_state import Count, Timing
-from node.agent.volumes import empty_dir
-from node.runtime.interface import PodResources, Resources
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.quantity import parse
+from balsa_node.agent import node_object, probe_state, qos, status_patch
+from balsa_node.agent.eviction.thresholds import parse_thresholds
+from balsa_node.agent.node_object import Disk, Health, Machine, Settings
+from balsa_node.agent.probe_state import Count, Timing
+from balsa_node.agent.volumes import empty_dir
+from balsa_node.runtime.interface import PodResources, Resources
 from tests.node.agent.conftest import make_pod, sidecar
 
 

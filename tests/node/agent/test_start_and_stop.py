@@ -13,13 +13,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from node.agent import resize, resizer, starter
-from node.agent.handlers import Result, Target
-from node.agent.resizer import Resizer
-from node.agent.starter import Failed, Starter
-from node.agent.stopper import Stopper
-from node.agent.view import PrepareStop, StopContainer
-from node.runtime.interface import (
+from balsa_node.agent import resize, resizer, starter
+from balsa_node.agent.handlers import Result, Target
+from balsa_node.agent.resizer import Resizer
+from balsa_node.agent.starter import Failed, Starter
+from balsa_node.agent.stopper import Stopper
+from balsa_node.agent.view import PrepareStop, StopContainer
+from balsa_node.runtime.interface import (
     BelowUsage,
     ContainerConfig,
     ContainerState,

@@ -9,12 +9,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.client import gvr
-from node.agent import static_pods
-from node.agent.agent import Agent, Options
-from node.agent.node_object import Settings
-from node.agent.static_pods import decode
+from balsa_control_plane.api import errors
+from balsa_control_plane.client import gvr
+from balsa_node.agent import static_pods
+from balsa_node.agent.agent import Agent, Options
+from balsa_node.agent.node_object import Settings
+from balsa_node.agent.static_pods import decode
 from tests.node.agent.doubles import HostNetwork
 from tests.node.agent.test_agent import Node
 from tests.support.waiting import eventually

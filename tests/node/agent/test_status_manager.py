@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.errors import ConnectionFailed
-from node.agent import status_patch
-from node.agent.status_manager import StatusManager
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_node.agent import status_patch
+from balsa_node.agent.status_manager import StatusManager
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.conftest import make_pod
 from tests.support.waiting import eventually

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cluster.snapshots.plan import QUICK_STOP
-from control_plane.client import gvr
-from node.agent import container_files
-from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, CreateError
+from balsa_control_plane.client import gvr
+from balsa_node.agent import container_files
+from balsa_node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, CreateError
+from balsa_tools.snapshots.plan import QUICK_STOP
 from tests.node.agent.whole_agent import Node, wanted
 from tests.support.waiting import eventually
 

@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock
 import pytest
 from aiohttp import WSMsgType
 
-from node.agent.streaming import command, over_websocket
-from node.agent.streaming.command import BadOptions, Options, Outcome
-from node.runtime.interface import Streams
+from balsa_node.agent.streaming import command, over_websocket
+from balsa_node.agent.streaming.command import BadOptions, Options, Outcome
+from balsa_node.runtime.interface import Streams
 from tests.node.runtime.test_streams import Given
 from tests.node.virtual_time import idle
 from tests.support.tables import Clock, outcome

@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 from aiohttp import ClientSession, WSMsgType, WSServerHandshakeError, web
 
-from control_plane.client.streams import handshake
-from control_plane.client.streams.duplex import SocketDuplex
-from control_plane.client.streams.spdy.session import Session, Stream
-from node.agent.streaming import over_websocket, port_forward
-from node.agent.streaming.server import StreamingServer
-from node.runtime.interface import ContainerState, RuntimeError_, SandboxState, Streams
+from balsa_control_plane.client.streams import handshake
+from balsa_control_plane.client.streams.duplex import SocketDuplex
+from balsa_control_plane.client.streams.spdy.session import Session, Stream
+from balsa_node.agent.streaming import over_websocket, port_forward
+from balsa_node.agent.streaming.server import StreamingServer
+from balsa_node.runtime.interface import ContainerState, RuntimeError_, SandboxState, Streams
 
 pytestmark = pytest.mark.timeout(30)
 POD = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": {"containers": []}}

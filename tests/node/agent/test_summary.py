@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from control_plane.client import gvr
-from node.agent import metrics, stats
-from node.agent.container_usage import Kernel
-from node.runtime.interface import DiskUsage, Resources
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.client import gvr
+from balsa_node.agent import metrics, stats
+from balsa_node.agent.container_usage import Kernel
+from balsa_node.runtime.interface import DiskUsage, Resources
 from tests.node.agent import whole_agent
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_figures import container
@@ -112,7 +112,9 @@ async def test_the_metrics_have_them_too(node: whole_agent.Node) -> None:
 
 
 async def test_no_family_of_metrics_comes_twice(node: whole_agent.Node) -> None:
-    importlib.import_module("control_plane.apiserver.documents")  # as the supervisor has, before it forks
+    importlib.import_module(
+        "balsa_control_plane.apiserver.documents"
+    )  # as the supervisor has, before it forks
     names = re.findall(r"(?m)^# TYPE (\S+)", await get(node, "/metrics"))
     assert sorted(names) == sorted({*names, "kubernetes_build_info", "process_open_fds"})
 

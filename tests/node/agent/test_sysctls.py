@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from node.agent import sysctls
-from node.agent.errors import Rejected
+from balsa_node.agent import sysctls
+from balsa_node.agent.errors import Rejected
 from tests.node.agent.conftest import make_pod
 
 UNSAFE = ("net.core.*", "kernel.msgmax", "vm.*")

@@ -13,17 +13,17 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.agent import image_keeper, metrics
-from node.agent.errors import AgentError
-from node.agent.eviction import manager, usage
-from node.agent.eviction.ranking import ContainerUse, PodUse
-from node.agent.eviction.thresholds import parse_thresholds
-from node.agent.image_keeper import CollectionPolicy, ImageKeeper
-from node.agent.node_object import Disk
-from node.agent.plugins.watcher import Watcher
-from node.agent.volumes.refresher import Refresher
-from node.images.interface import HeldImage
-from node.runtime.interface import DiskUsage
+from balsa_node.agent import image_keeper, metrics
+from balsa_node.agent.errors import AgentError
+from balsa_node.agent.eviction import manager, usage
+from balsa_node.agent.eviction.ranking import ContainerUse, PodUse
+from balsa_node.agent.eviction.thresholds import parse_thresholds
+from balsa_node.agent.image_keeper import CollectionPolicy, ImageKeeper
+from balsa_node.agent.node_object import Disk
+from balsa_node.agent.plugins.watcher import Watcher
+from balsa_node.agent.volumes.refresher import Refresher
+from balsa_node.images.interface import HeldImage
+from balsa_node.runtime.interface import DiskUsage
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_figures import container
 from tests.node.agent.test_node_status import MACHINE
@@ -143,7 +143,7 @@ async def test_a_driver_is_tried_with_a_backoff_and_goes_with_its_last_socket(
         return SimpleNamespace(call=AsyncMock(return_value=info), close=AsyncMock())
 
     events: list[Any] = []
-    monkeypatch.setattr("control_plane.client.rpc.Connection", connect)
+    monkeypatch.setattr("balsa_control_plane.client.rpc.Connection", connect)
     monkeypatch.chdir(tmp_path)
     Path(".old").mkdir()
     Path("note").touch()
@@ -340,8 +340,8 @@ class Registry:
     def __init__(self, clock: Any, monkeypatch: pytest.MonkeyPatch) -> None:
         self.handler, self._sockets = AsyncMock(), {}
         connection = AsyncMock(call=AsyncMock(return_value={"type": "DRA", "name": "gpu"}))
-        monkeypatch.setattr("control_plane.client.rpc.Connection", lambda *_: connection)
-        monkeypatch.setattr("node.agent.plugins.watcher._sockets", lambda _: self._sockets)
+        monkeypatch.setattr("balsa_control_plane.client.rpc.Connection", lambda *_: connection)
+        monkeypatch.setattr("balsa_node.agent.plugins.watcher._sockets", lambda _: self._sockets)
         self._watcher = Watcher(Path(), {"DRA": self.handler}, clock)
 
     async def show(self, **inodes: int) -> None:

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from component_base.program import faults
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.client.errors import ClientError
-from node.agent import times
-from node.agent.errors import VolumeError
-from node.agent.tokens import TokenCache
+from balsa_base.program import faults
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ClientError
+from balsa_node.agent import times
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.tokens import TokenCache
 from tests.support.builders import pod
 from tests.support.tables import Clock, awaited
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent.downward import NodeFacts
-from node.agent.errors import VolumeError
-from node.agent.volumes import trust_bundle
-from node.agent.volumes.interface import Services
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent.downward import NodeFacts
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes import trust_bundle
+from balsa_node.agent.volumes.interface import Services
 
 A, B, C = (ssl.DER_cert_to_PEM_cert(each) for each in (b"a", b"b", b"c"))
 SIGNER = "example.com/signer"

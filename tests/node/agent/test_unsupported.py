@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.support.pods import POD
-from control_plane.api.support.table import Acted
-from control_plane.client import gvr
-from node.agent import container_status
-from node.agent.errors import VolumeError
-from node.agent.handlers import Handlers, Target, of_hook
-from node.agent.pod_spec import Role
-from node.agent.volumes.registry import PLUGINS
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.support.pods import POD
+from balsa_control_plane.api.support.table import Acted
+from balsa_control_plane.client import gvr
+from balsa_node.agent import container_status
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.handlers import Handlers, Target, of_hook
+from balsa_node.agent.pod_spec import Role
+from balsa_node.agent.volumes.registry import PLUGINS
 from tests.node.agent.test_container_status import SPEC, run, view
 from tests.node.agent.test_volumes import Cluster, pod_with
 from tests.node.agent.whole_agent import Node, wanted
@@ -125,5 +125,5 @@ def test_exactly_the_volume_types_with_a_plugin_are_supported() -> None:
     volume_fields = POD.fields["spec"].fields["volumes"].fields
     supported = {name for name, entry in volume_fields.items() if isinstance(entry, Acted)} - {"name"}
     assert supported == set(PLUGINS), (
-        "update _VOLUME in control_plane/api/support/pods.py, and IN_TREE_VOLUMES in storage.py"
+        "update _VOLUME in control_plane/balsa_control_plane/api/support/pods.py, and IN_TREE_VOLUMES in storage.py"
     )

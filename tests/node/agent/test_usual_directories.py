@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.agent.plugins.places import Places
-from node.agent.volumes import node_start, usual_directories
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.volumes import node_start, usual_directories
 
 
 def replace_with_link(path):

@@ -11,16 +11,16 @@ from unittest import mock
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client.errors import ConnectionFailed
-from node.agent.downward import NodeFacts
-from node.agent.errors import VolumeError
-from node.agent.references import Ref
-from node.agent.tokens import Token
-from node.agent.volumes import atomic_writer, cleanup, ownership, subpath
-from node.agent.volumes.interface import Services
-from node.agent.volumes.manager import VolumeManager
-from node.agent.volumes.payload import File
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_node.agent.downward import NodeFacts
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.references import Ref
+from balsa_node.agent.tokens import Token
+from balsa_node.agent.volumes import atomic_writer, cleanup, ownership, subpath
+from balsa_node.agent.volumes.interface import Services
+from balsa_node.agent.volumes.manager import VolumeManager
+from balsa_node.agent.volumes.payload import File
 from tests.node.agent.conftest import make_pod
 from tests.support import privileges
 from tests.support.tables import outcome

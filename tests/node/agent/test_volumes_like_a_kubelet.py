@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import downward
-from node.agent.errors import VolumeError
-from node.agent.volumes import atomic_writer, empty_dir, ownership
-from node.agent.volumes.payload import File
-from node.agent.volumes.refresher import Refresher
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import downward
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.volumes import atomic_writer, empty_dir, ownership
+from balsa_node.agent.volumes.payload import File
+from balsa_node.agent.volumes.refresher import Refresher
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_volumes import CONFIG, Cluster, pod_with
 

@@ -11,13 +11,13 @@ from typing import Any
 import aiohttp
 from cryptography import x509
 
-from certs import tls
-from certs.ca import CertificateAuthority, KeyPair
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.agent.agent import Agent, Options
-from node.agent.eviction.manager import EvictionSettings
-from node.agent.node_object import Settings
+from balsa_certs import tls
+from balsa_certs.ca import CertificateAuthority, KeyPair
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.agent.agent import Agent, Options
+from balsa_node.agent.eviction.manager import EvictionSettings
+from balsa_node.agent.node_object import Settings
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.doubles import FakeRuntime, HostNetwork

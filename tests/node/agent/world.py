@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from control_plane.api.meta import Object
-from node.agent import pod_state, pod_status, rounds
-from node.agent.pod_spec import find_container
-from node.agent.times import NS_PER_S
-from node.agent.view import (
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import pod_state, pod_status, rounds
+from balsa_node.agent.pod_spec import find_container
+from balsa_node.agent.times import NS_PER_S
+from balsa_node.agent.view import (
     BACKOFF_ANNOTATION,
     Action,
     CreateSandbox,
@@ -25,7 +25,7 @@ from node.agent.view import (
     StopSandbox,
     View,
 )
-from node.runtime.interface import (
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     ContainerStatus,

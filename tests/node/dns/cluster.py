@@ -10,11 +10,11 @@ import dns.message
 import dns.rdatatype
 import dns.reversename
 
-from control_plane.api.meta import Object
-from node.dns.forwarder import Forwarder
-from node.dns.resolver import Resolver
-from node.dns.upstream import Upstream
-from node.dns.zone import Zone
+from balsa_control_plane.api.meta import Object
+from balsa_node.dns.forwarder import Forwarder
+from balsa_node.dns.resolver import Resolver
+from balsa_node.dns.upstream import Upstream
+from balsa_node.dns.zone import Zone
 
 SERIAL = 1499347823
 SOA = f"cluster.local. 5 SOA ns.dns.cluster.local. hostmaster.cluster.local. {SERIAL} 7200 1800 86400 5"

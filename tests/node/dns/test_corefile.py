@@ -11,16 +11,16 @@ from ipaddress import ip_network
 import dns.message
 import pytest
 
-from control_plane.api import coredns
-from node.dns import upstream, wire
-from node.dns.corefile import reading
-from node.dns.corefile.route import Forward
-from node.dns.corefile.syntax import Broken
-from node.dns.forwarder import Forwarder
-from node.dns.forwarders import Forwarders
-from node.dns.upstream import Server, Upstream
-from node.network.addresses import HOST_ADDRESS
-from node.network.egress.policy import Egress, Policy
+from balsa_control_plane.api import coredns
+from balsa_node.dns import upstream, wire
+from balsa_node.dns.corefile import reading
+from balsa_node.dns.corefile.route import Forward
+from balsa_node.dns.corefile.syntax import Broken
+from balsa_node.dns.forwarder import Forwarder
+from balsa_node.dns.forwarders import Forwarders
+from balsa_node.dns.upstream import Server, Upstream
+from balsa_node.network.addresses import HOST_ADDRESS
+from balsa_node.network.egress.policy import Egress, Policy
 from tests.node.dns import cluster
 from tests.node.dns.corefiles import BROKEN, CASES, Case, query, shown, upstream_answer
 

@@ -13,10 +13,10 @@ import dns.message
 import dns.rrset
 import pytest
 
-from node.dns.forwarder import MAX_AGE_S, Forwarder
-from node.dns.resolver import Resolver
-from node.dns.upstream import SILENCE_S, HostServers, Server, Upstream
-from node.network.namespaces import bound_socket
+from balsa_node.dns.forwarder import MAX_AGE_S, Forwarder
+from balsa_node.dns.resolver import Resolver
+from balsa_node.dns.upstream import SILENCE_S, HostServers, Server, Upstream
+from balsa_node.network.namespaces import bound_socket
 from tests.node.dns.cluster import FixedDirectory, alias, lines, resolver
 from tests.support.tables import Clock
 
@@ -145,7 +145,7 @@ async def test_a_name_of_one_label_is_there_or_not(start, rcode: int) -> None:
 
 
 async def test_a_silent_server_is_asked_last(start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.dns.upstream.TRY_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("balsa_node.dns.upstream.TRY_TIMEOUT_S", 0.05)
     silent, good = await start(NameServer()), await start(NameServer(f"{NAME} 0 IN A 192.0.2.1"))
     silent.change = lambda answer: None
     clock = Clock(0.0)
@@ -157,7 +157,7 @@ async def test_a_silent_server_is_asked_last(start, monkeypatch: pytest.MonkeyPa
 
 
 async def test_who_answers_another_question_is_not_heard(start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.dns.upstream.TRY_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("balsa_node.dns.upstream.TRY_TIMEOUT_S", 0.05)
     server = await start(NameServer(f"{NAME} 0 IN A 192.0.2.1"))
 
     def another(answer: Message) -> Message:

@@ -10,14 +10,14 @@ import dns.message
 import dns.query
 import pytest
 
-from control_plane.client.clock import SystemClock
-from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
-from control_plane.client.informer import InformerFactory
-from node.dns.node_dns import DnsOptions, NodeDns
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in, socket_in
-from node.network.netns import NetnsNetwork
-from node.proxy.service_proxy import ServiceProxy
+from balsa_control_plane.client.clock import SystemClock
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.dns.node_dns import DnsOptions, NodeDns
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, lines, port, service, slice_of
 from tests.node.dns.test_forwarder import NAME, NameServer

@@ -12,9 +12,9 @@ import dns.message
 import dns.rrset
 import pytest
 
-from component_base.program import faults
-from node.dns import foreign, names, resolver, wire
-from node.dns.wire import Answer, Edns, Malformed, Record
+from balsa_base.program import faults
+from balsa_node.dns import foreign, names, resolver, wire
+from balsa_node.dns.wire import Answer, Edns, Malformed, Record
 from tests.node.dns import cluster
 
 QUESTION = b"\1a\2bc\0\0\1\0\1"

@@ -12,12 +12,12 @@ from typing import Any
 import dns.message
 import pytest
 
-from control_plane.api import coredns
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from node.dns import server
-from node.dns.node_dns import DnsOptions, NodeDns
-from node.proxy.rules import Listener
+from balsa_control_plane.api import coredns
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.dns import server
+from balsa_node.dns.node_dns import DnsOptions, NodeDns
+from balsa_node.proxy.rules import Listener
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, lines, service, slice_of
 from tests.node.virtual_time import idle

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.dns.resolv_conf import parse
+from balsa_node.dns.resolv_conf import parse
 
 
 @pytest.mark.parametrize(

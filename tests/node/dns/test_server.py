@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from node.dns import server
-from node.dns.server import DatagramServer, StreamServer
-from node.network.namespaces import bound_socket
+from balsa_node.dns import server
+from balsa_node.dns.server import DatagramServer, StreamServer
+from balsa_node.network.namespaces import bound_socket
 
 ADDRESS = (f"127.{random.randrange(65, 240)}.{random.randrange(250)}.54", 5354)
 

@@ -12,14 +12,14 @@ from typing import Any
 import dns.message
 import pytest
 
-from component_base.program.process import Lifecycle
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from node.agent import dns_standby
-from node.dns import standby_link
-from node.dns.node_dns import DnsOptions, NodeDns
-from node.network.netns import NetnsNetwork
-from node.proxy.rules import Listener
+from balsa_base.program.process import Lifecycle
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.agent import dns_standby
+from balsa_node.dns import standby_link
+from balsa_node.dns.node_dns import DnsOptions, NodeDns
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy.rules import Listener
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.test_flags import NEEDED, NETNS
 from tests.node.dns.cluster import lines, service

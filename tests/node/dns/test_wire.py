@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.dns import wire
+from balsa_node.dns import wire
 from tests.node.dns.cluster import FixedDirectory, ask, endpoint, lines, port, resolver, service, slice_of
 
 MANY = FixedDirectory(

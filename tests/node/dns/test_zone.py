@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.dns import zone
+from balsa_node.dns import zone
 from tests.node.dns.cluster import (
     SOA,
     FixedDirectory,

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from node.hollow import behaviour
-from node.hollow.behaviour import Behaviour, Defaults, command_outcome
+from balsa_node.hollow import behaviour
+from balsa_node.hollow.behaviour import Behaviour, Defaults, command_outcome
 
 DEFAULTS = Defaults(start_delay_s=0.2, run_duration_s=0.5, stop_delay_s=0.1)
 

@@ -7,14 +7,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from control_plane.api import errors, meta
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import LEASES, NODES, PODS
-from control_plane.client.informer import InformerFactory
-from node.hollow.behaviour import PREFIX, Defaults
-from node.hollow.main import names
-from node.hollow.nodes import HollowNodes, Shape, renewal_interval_s
-from node.hollow.pods import HollowPods
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.gvr import LEASES, NODES, PODS
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.hollow.behaviour import PREFIX, Defaults
+from balsa_node.hollow.main import names
+from balsa_node.hollow.nodes import HollowNodes, Shape, renewal_interval_s
+from balsa_node.hollow.pods import HollowPods
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 

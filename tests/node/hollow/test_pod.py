@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from node.hollow import behaviour, pod
-from node.hollow.behaviour import PREFIX, Defaults
-from node.hollow.pod import HollowPod, Stage
+from balsa_node.hollow import behaviour, pod
+from balsa_node.hollow.behaviour import PREFIX, Defaults
+from balsa_node.hollow.pod import HollowPod, Stage
 
 T0 = 1_700_000_000.0
 

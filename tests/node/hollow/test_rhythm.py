@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors, meta
-from control_plane.client.gvr import LEASES, NODES, PODS
-from control_plane.client.informer import InformerFactory
-from node.hollow import pod as life
-from node.hollow.behaviour import PREFIX
-from node.hollow.main import names
-from node.hollow.nodes import HollowNodes, Shape
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.client.gvr import LEASES, NODES, PODS
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.hollow import pod as life
+from balsa_node.hollow.behaviour import PREFIX
+from balsa_node.hollow.main import names
+from balsa_node.hollow.nodes import HollowNodes, Shape
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.hollow.test_hollow import SPACE, playing, pod, ready

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.images.manifest import architecture
+from balsa_node.images.manifest import architecture
 
 OCI = "application/vnd.oci.image"
 Entry = tuple[str, Any]  # name and content: bytes, or a TarInfo's fields

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from node.images.pull import Puller
-from node.images.store import Store
+from balsa_node.images.pull import Puller
+from balsa_node.images.store import Store
 from tests.node.images.registry import Registry
 
 

@@ -11,10 +11,10 @@ import pytest
 import zstandard
 from aiohttp import web
 
-from node.images import answers, challenges
-from node.images.errors import PullFailed
-from node.images.pull import Puller
-from node.images.web import is_same_server
+from balsa_node.images import answers, challenges
+from balsa_node.images.errors import PullFailed
+from balsa_node.images.pull import Puller
+from balsa_node.images.web import is_same_server
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Answer, Registry
 

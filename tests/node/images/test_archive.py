@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from node.images import archive, disk
-from node.images.errors import ImagesError
-from node.images.layers import Info
-from node.images.manifest import MAX_INDEX_DEPTH
-from node.images.store import BUILT, LOADED, Store
-from node.images.unpacker import Unpacker
+from balsa_node.images import archive, disk
+from balsa_node.images.errors import ImagesError
+from balsa_node.images.layers import Info
+from balsa_node.images.manifest import MAX_INDEX_DEPTH
+from balsa_node.images.store import BUILT, LOADED, Store
+from balsa_node.images.unpacker import Unpacker
 from tests.node.images.build import Image, digest, layer
 from tests.node.images.test_engines import saved
 from tests.support.tables import outcome

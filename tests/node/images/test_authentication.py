@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from node.images.authentication import DENIED, Authenticator
-from node.images.credentials import Credentials
-from node.images.errors import PullFailed
-from node.images.hosts import Endpoint
+from balsa_node.images.authentication import DENIED, Authenticator
+from balsa_node.images.credentials import Credentials
+from balsa_node.images.errors import PullFailed
+from balsa_node.images.hosts import Endpoint
 from tests.node.images.test_settings import Answer
 from tests.support.tables import awaited
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from node.images import archive, manifest
-from node.images.errors import Damaged, PullFailed
-from node.images.pull import Puller
-from node.images.store import Store
-from node.images.unpack import unpack
+from balsa_node.images import archive, manifest
+from balsa_node.images.errors import Damaged, PullFailed
+from balsa_node.images.pull import Puller
+from balsa_node.images.store import Store
+from balsa_node.images.unpack import unpack
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 

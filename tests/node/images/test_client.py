@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from node.images.client import PullClient
-from node.images.errors import NotFound, PullFailed
-from node.images.store import Store
+from balsa_node.images.client import PullClient
+from balsa_node.images.errors import NotFound, PullFailed
+from balsa_node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.support.waiting import stretched
@@ -41,7 +41,7 @@ def processes(store: Store) -> list[int]:
             words = each.read_bytes().decode(errors="replace")
         except OSError:
             continue
-        if str(store.root) in words and "node.images" in words:
+        if str(store.root) in words and "balsa_node.images" in words:
             found.append(int(each.parent.name))
     return found
 

@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-from node.images import credentials
-from node.images.credentials import Credentials
+from balsa_node.images import credentials
+from balsa_node.images.credentials import Credentials
 
 ENTRY, KNOWN = {"username": "u", "password": "p"}, Credentials("u", "p")
 SECRET = {"namespace": "shop", "name": "pull", "uid": "1"}

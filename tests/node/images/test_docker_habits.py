@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web as server_side
 
-from cluster.why.images import remedy
-from component_base.program.redaction import redacted
-from node.images import credentials, docker_settings, engines, hosts, web
-from node.images.errors import Denied, PullFailed, Unreachable
-from node.images.hosts import Endpoint
+from balsa_base.program.redaction import redacted
+from balsa_node.images import credentials, docker_settings, engines, hosts, web
+from balsa_node.images.errors import Denied, PullFailed, Unreachable
+from balsa_node.images.hosts import Endpoint
+from balsa_tools.why.images import remedy
 from tests.node.images.build import Image
 from tests.node.images.test_proxies import URL, server
 from tests.support.ports import free_port

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from node.images import registry
-from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
+from balsa_node.images import registry
+from balsa_node.images.errors import Damaged, NotFound, PullFailed, Unreachable
 from tests.node.images.test_settings import Answer
 
 DATA = bytes(range(250)) * 4

@@ -17,14 +17,14 @@ from unittest.mock import AsyncMock
 import pytest
 from aiohttp import web
 
-from node.images import containerd, engines
-from node.images.errors import EngineFailed, PullFailed, Unusable
-from node.images.interface import PullMode
-from node.images.store import BUILT as OF_AN_ENGINE
-from node.images.store import PULLED, Store
-from node.runtime.cri.containerd.local_images import LocalImages
-from node.runtime.interface import ImageError
-from node.runtime.process.images import ImageStore
+from balsa_node.images import containerd, engines
+from balsa_node.images.errors import EngineFailed, PullFailed, Unusable
+from balsa_node.images.interface import PullMode
+from balsa_node.images.store import BUILT as OF_AN_ENGINE
+from balsa_node.images.store import PULLED, Store
+from balsa_node.runtime.cri.containerd.local_images import LocalImages
+from balsa_node.runtime.interface import ImageError
+from balsa_node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_engines import CTR, FakeDocker, saved

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from node.images import engines
-from node.images.containerd import Containerd
-from node.images.interface import PullMode
-from node.images.store import Store
-from node.runtime.process.images import ImageStore
+from balsa_node.images import engines
+from balsa_node.images.containerd import Containerd
+from balsa_node.images.interface import PullMode
+from balsa_node.images.store import Store
+from balsa_node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 
 

@@ -11,13 +11,13 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
-from control_plane.api import machines
-from node.images import archive
-from node.images.engines import Finder
-from node.images.errors import ImagesError
-from node.images.reference import normalise
-from node.images.store import Store
-from node.machine.image_server import ImageServer, members_of
+from balsa_control_plane.api import machines
+from balsa_node.images import archive
+from balsa_node.images.engines import Finder
+from balsa_node.images.errors import ImagesError
+from balsa_node.images.reference import normalise
+from balsa_node.images.store import Store
+from balsa_node.machine.image_server import ImageServer, members_of
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
 from tests.node.images.test_own_registry import client  # noqa: F401

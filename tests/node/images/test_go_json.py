@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.images import answers, credentials, documents, go_json, manifest
+from balsa_node.images import answers, credentials, documents, go_json, manifest
 
 DIGEST = "sha256:" + "a" * 64
 

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from node.images import manifest, worker
-from node.images.errors import Damaged, PullFailed, Unreachable
-from node.images.pull import Puller
-from node.images.store import Store
+from balsa_node.images import manifest, worker
+from balsa_node.images.errors import Damaged, PullFailed, Unreachable
+from balsa_node.images.pull import Puller
+from balsa_node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Answer, Registry
 from tests.node.images.test_hosts import write

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from node.images import credentials, hosts
-from node.images.credentials import Credentials
-from node.images.errors import InvalidName, PullFailed
-from node.images.reference import normalise
-from node.images.web import proxy_of
+from balsa_node.images import credentials, hosts
+from balsa_node.images.credentials import Credentials
+from balsa_node.images.errors import InvalidName, PullFailed
+from balsa_node.images.reference import normalise
+from balsa_node.images.web import proxy_of
 
 
 def asked(home: Path, image: str) -> list[str]:

@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from node import linux
-from node.images.errors import Damaged, InUse
-from node.images.layers import Info, Layers, hex_of, remove_tree
+from balsa_node import linux
+from balsa_node.images.errors import Damaged, InUse
+from balsa_node.images.layers import Info, Layers, hex_of, remove_tree
 
 
 @pytest.fixture
@@ -98,7 +98,7 @@ def test_a_layer_whose_removal_is_interrupted_does_not_count_as_whole(layers, mo
         raise InterruptedError
 
     layers.keep(unpacked(layers, "sha256:a", "whole"), "sha256:a", Info())
-    monkeypatch.setattr("node.images.layers.remove_tree", interrupted)
+    monkeypatch.setattr("balsa_node.images.layers.remove_tree", interrupted)
     with pytest.raises(InterruptedError):
         layers.sweep([])
     assert not layers.has("sha256:a")

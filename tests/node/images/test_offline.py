@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from node.images.client import SOURCE_ROOT
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 
@@ -24,7 +23,6 @@ pytestmark = pytest.mark.costly
 WATCHED = """
 import sys
 
-sys.path.insert(0, sys.argv.pop(1))
 seen = []
 
 
@@ -47,10 +45,10 @@ import asyncio
 import json
 from pathlib import Path
 
-from node.images.errors import ImagesError
-from node.images.pull import Puller
-from node.images.store import Store
-from node.offline import is_offline
+from balsa_node.images.errors import ImagesError
+from balsa_node.images.pull import Puller
+from balsa_node.images.store import Store
+from balsa_node.offline import is_offline
 
 
 async def main(store, *names):
@@ -90,7 +88,7 @@ def configuration(tmp_path: Path, registry: Registry) -> dict[str, str]:
 
 async def run(environment: dict[str, str], store: Path, *names: str) -> tuple[list[str], list[str]]:
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-c", WATCHED, str(SOURCE_ROOT), str(store), *names, env=environment,
+        sys.executable, "-c", WATCHED, str(store), *names, env=environment,
         stdout=asyncio.subprocess.PIPE,
     )  # fmt: skip
     out, _ = await process.communicate()

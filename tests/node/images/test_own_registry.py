@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock
 import aiohttp
 import pytest
 
-from cluster.state import ports
-from node.images.concurrency import locked
-from node.images.manifest import architecture
-from node.images.pull import Puller
-from node.images.store import Store
-from node.registry import repositories, server
-from node.registry.repositories import Repositories
+from balsa_launcher.state import ports
+from balsa_node.images.concurrency import locked
+from balsa_node.images.manifest import architecture
+from balsa_node.images.pull import Puller
+from balsa_node.images.store import Store
+from balsa_node.registry import repositories, server
+from balsa_node.registry.repositories import Repositories
 from tests.node.images.build import Image, digest, layer
 from tests.support.waiting import eventually
 

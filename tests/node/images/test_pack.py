@@ -8,7 +8,7 @@ import tarfile
 
 import zstandard
 
-from node.images import pack, unpack
+from balsa_node.images import pack, unpack
 from tests.node.images.build import digest, layer
 
 

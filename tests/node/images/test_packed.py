@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from node.images import archive
-from node.images.errors import Damaged
-from node.images.interface import PullMode
-from node.images.store import Store
-from node.images.unpacker import Part
-from node.runtime.process.images import ImageStore
+from balsa_node.images import archive
+from balsa_node.images.errors import Damaged
+from balsa_node.images.interface import PullMode
+from balsa_node.images.store import Store
+from balsa_node.images.unpacker import Part
+from balsa_node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
 

@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from node.images import web
-from node.images.errors import PullFailed, Unreachable
-from node.images.hosts import Endpoint
+from balsa_node.images import web
+from balsa_node.images.errors import PullFailed, Unreachable
+from balsa_node.images.hosts import Endpoint
 from tests.support.ports import free_port
 
 URL, PASSWORD = "https://registry.example/v2/", "made-up-word"

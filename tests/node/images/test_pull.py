@@ -13,11 +13,11 @@ import pytest
 import zstandard
 from aiohttp import web
 
-from certs.ca import CertificateAuthority
-from node.images.credentials import Credentials, from_secret
-from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
-from node.images.pull import Puller
-from node.images.store import Store
+from balsa_certs.ca import CertificateAuthority
+from balsa_node.images.credentials import Credentials, from_secret
+from balsa_node.images.errors import Damaged, NotFound, PullFailed, Unreachable
+from balsa_node.images.pull import Puller
+from balsa_node.images.store import Store
 from tests.node.images.build import OCI, Image, digest, layer
 from tests.node.images.registry import Registry
 

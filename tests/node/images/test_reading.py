@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 import zstandard
 
-from node.images import client, containerd, disk, powers, stream, uses, worker
-from node.images.errors import Damaged, EngineFailed, ImagesError, PullFailed, Unreachable
-from node.images.interface import HeldImage
-from node.images.store import Name, Store, directory
+from balsa_node.images import client, containerd, disk, powers, stream, uses, worker
+from balsa_node.images.errors import Damaged, EngineFailed, ImagesError, PullFailed, Unreachable
+from balsa_node.images.interface import HeldImage
+from balsa_node.images.store import Name, Store, directory
 from tests.node.fake_kernel import Kernel
 from tests.support.tables import Clock, awaited, outcome
 

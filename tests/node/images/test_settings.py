@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from node.images import answers, credentials, hosts
-from node.images.errors import Damaged, PullFailed
-from node.images.hosts import Endpoint
+from balsa_node.images import answers, credentials, hosts
+from balsa_node.images.errors import Damaged, PullFailed
+from balsa_node.images.hosts import Endpoint
 
 
 class Answer:

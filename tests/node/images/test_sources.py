@@ -9,16 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from node.images import uses
-from node.images.concurrency import locked
-from node.images.errors import InUse
-from node.images.interface import PullMode, PullRequest
-from node.images.store import Store
-from node.runtime.interface import ContainerConfig, ImageError
-from node.runtime.process import volume_owners
-from node.runtime.process.images import ImageStore
-from node.runtime.process.records import ContainerRecord
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.images import uses
+from balsa_node.images.concurrency import locked
+from balsa_node.images.errors import InUse
+from balsa_node.images.interface import PullMode, PullRequest
+from balsa_node.images.store import Store
+from balsa_node.runtime.interface import ContainerConfig, ImageError
+from balsa_node.runtime.process import volume_owners
+from balsa_node.runtime.process.images import ImageStore
+from balsa_node.runtime.process.records import ContainerRecord
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_packed import load

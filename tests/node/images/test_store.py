@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from node.images import uses
-from node.images.errors import InUse
-from node.images.layers import Info
-from node.images.store import LOADED, PULLED, Name, Store, directory
+from balsa_node.images import uses
+from balsa_node.images.errors import InUse
+from balsa_node.images.layers import Info
+from balsa_node.images.store import LOADED, PULLED, Name, Store, directory
 
 IMAGE, OTHER = "sha256:1", "sha256:2"
 

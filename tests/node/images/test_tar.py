@@ -7,8 +7,8 @@ import tarfile
 
 import pytest
 
-from node.images import tar
-from node.images.errors import Damaged
+from balsa_node.images import tar
+from balsa_node.images.errors import Damaged
 
 END = bytes(2 * tarfile.BLOCKSIZE)
 SPARSE = {"GNU.sparse.major": "1", "GNU.sparse.minor": "0", "GNU.sparse.realsize": "9999"}

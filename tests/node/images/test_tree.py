@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from node.images import tree
-from node.images.errors import Damaged
-from node.images.powers import Powers
-from node.images.tree import Tree
+from balsa_node.images import tree
+from balsa_node.images.errors import Damaged
+from balsa_node.images.powers import Powers
+from balsa_node.images.tree import Tree
 
 
 def add(made: Tree, name: str, kind: bytes = tarfile.REGTYPE, data: bytes = b"", **more: Any) -> None:

@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 
-from node import linux
-from node.images import powers
-from node.images.errors import Damaged
-from node.images.unpack import main, unpack
+from balsa_node import linux
+from balsa_node.images import powers
+from balsa_node.images.errors import Damaged
+from balsa_node.images.unpack import main, unpack
 from tests.node.images.build import Entry, digest, layer
 
 OPAQUE = powers.current().mark + "opaque"
@@ -208,8 +208,8 @@ UPPER = layer(
 IN_AN_OVERLAY = """
 import io, os, sys
 sys.path[:0] = sys.argv[2].split(os.pathsep)
-from node import linux
-from node.images.unpack import unpack
+from balsa_node import linux
+from balsa_node.images.unpack import unpack
 from tests.node.images.test_unpack import LOWER, UPPER
 
 os.chdir(sys.argv[1])
@@ -264,8 +264,7 @@ def test_the_process_that_unpacks_prints_its_result(tmp_path, monkeypatch, capsy
     monkeypatch.chdir(tmp_path)
     (tmp_path / "blob").write_bytes(layer(("a", b"text")))
     (tmp_path / "large").write_bytes(layer(("a", bytes(99))))
-    monkeypatch.setattr("node.images.disk.check_room", check_room)
-    monkeypatch.setattr("node.linux.prctl", lambda *_: None)
-    monkeypatch.setattr("sys.argv", ["", file, ".", "99999", "0", str(size)])
-    main()
+    monkeypatch.setattr("balsa_node.images.disk.check_room", check_room)
+    monkeypatch.setattr("balsa_node.linux.prctl", lambda *_: None)
+    main(file, ".", "99999", "0", str(size))
     assert expected.items() <= json.loads(capsys.readouterr().out).items()

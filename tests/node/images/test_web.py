@@ -11,9 +11,9 @@ from unittest.mock import AsyncMock
 import aiohttp
 import pytest
 
-from node.images import web
-from node.images.errors import PullFailed, Unreachable
-from node.images.hosts import Endpoint
+from balsa_node.images import web
+from balsa_node.images.errors import PullFailed, Unreachable
+from balsa_node.images.hosts import Endpoint
 from tests.support.tables import awaited, outcome
 
 KEY = SimpleNamespace(host="a", port=1, ssl=True, is_ssl=True)

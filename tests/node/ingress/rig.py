@@ -7,14 +7,14 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from node.ingress.inside import Inside
-from node.ingress.proxy.client_side import Proxy
-from node.ingress.proxy.interface import Entrance
-from node.ingress.proxy.server_side import Pool
-from node.ingress.router import Router
-from node.ingress.routes import Destination, Route, Table
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend, Rule
+from balsa_node.ingress.inside import Inside
+from balsa_node.ingress.proxy.client_side import Proxy
+from balsa_node.ingress.proxy.interface import Entrance
+from balsa_node.ingress.proxy.server_side import Pool
+from balsa_node.ingress.router import Router
+from balsa_node.ingress.routes import Destination, Route, Table
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Backend, Rule
 from tests.support.waiting import stretched
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]

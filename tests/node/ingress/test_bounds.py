@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from component_base.transport.http_syntax import MAX_REQUEST_HEAD_BYTES
-from node.ingress.proxy import client_side, mirror, server_side
+from balsa_base.transport.http_syntax import MAX_REQUEST_HEAD_BYTES
+from balsa_node.ingress.proxy import client_side, mirror, server_side
 from tests.node.ingress.wires import Wire, Wires
 
 KIB = 1024

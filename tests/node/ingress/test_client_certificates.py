@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives import serialization
 
-from certs.ca import CertificateAuthority, KeyPair
-from certs.client_certificates import shown_by_client
-from control_plane.api.meta import Object
-from control_plane.client.gvr import CONFIGMAPS, CUSTOM_RESOURCE_DEFINITIONS, SECRETS
-from node.ingress.certificates import Certificates
+from balsa_certs.ca import CertificateAuthority, KeyPair
+from balsa_certs.client_certificates import shown_by_client
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import CONFIGMAPS, CUSTOM_RESOURCE_DEFINITIONS, SECRETS
+from balsa_node.ingress.certificates import Certificates
 from tests.node.ingress.test_server import GATEWAYS, HTTP_ROUTES, World, definition
 from tests.support.waiting import eventually
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from node.ingress.proxy.interface import Answer, Entrance
-from node.ingress.proxy.message import read_request
-from node.ingress.router import Router
-from node.ingress.routes import Table
+from balsa_node.ingress.proxy.interface import Answer, Entrance
+from balsa_node.ingress.proxy.message import read_request
+from balsa_node.ingress.router import Router
+from balsa_node.ingress.routes import Table
 from tests.node.ingress.gateway.build import gateway, route, serve, to
 
 LISTED = {"allowOrigins": ["https://*.a.com"], "allowMethods": ["PUT", "GET"], "exposeHeaders": ["x-a"]}

@@ -9,7 +9,7 @@ from typing import Any
 import hpack
 import pytest
 
-from node.ingress.http2 import connection, relay
+from balsa_node.ingress.http2 import connection, relay
 from tests.node.ingress.wires import Wire, Wires
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import ingress_classes
-from control_plane.api.meta import Object
-from node.ingress.from_ingress import Served, read
-from node.ingress.routes import Asked, Table
+from balsa_control_plane.api import ingress_classes
+from balsa_control_plane.api.meta import Object
+from balsa_node.ingress.from_ingress import Served, read
+from balsa_node.ingress.routes import Asked, Table
 
 SERVICES = {
     "web": {"spec": {"ports": [{"port": 80, "name": "http"}, {"port": 9090, "name": "metrics"}]}},

@@ -15,8 +15,8 @@ import h2.connection
 import h2.events
 import pytest
 
-from node.ingress.routes import Destination, Route, Table
-from node.proxy.rules import Backend
+from balsa_node.ingress.routes import Destination, Route, Table
+from balsa_node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig, Talker, echo
 from tests.support.waiting import stretched
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.transport.http_syntax import CHUNKED, UNTIL_CLOSE, BadMessage
-from node.ingress.proxy.message import read_request, read_response
+from balsa_base.transport.http_syntax import CHUNKED, UNTIL_CLOSE, BadMessage
+from balsa_node.ingress.proxy.message import read_request, read_response
 
 HOST = b"\r\nHost: shop.localhost"
 

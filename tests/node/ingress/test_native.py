@@ -12,14 +12,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from component_base.transport.http_syntax import BadMessage
-from control_plane.api import native
-from node.ingress.proxy import message
-from node.ingress.proxy.exchange import Exchange, Forward
-from node.ingress.proxy.interface import Entrance
-from node.ingress.proxy.message import MAX_HEAD_BYTES, read_request, read_response
-from node.ingress.router import Router
-from node.ingress.routes import Destination, Route, Table
+from balsa_base.transport.http_syntax import BadMessage
+from balsa_control_plane.api import native
+from balsa_node.ingress.proxy import message
+from balsa_node.ingress.proxy.exchange import Exchange, Forward
+from balsa_node.ingress.proxy.interface import Entrance
+from balsa_node.ingress.proxy.message import MAX_HEAD_BYTES, read_request, read_response
+from balsa_node.ingress.router import Router
+from balsa_node.ingress.routes import Destination, Route, Table
 
 pytestmark = pytest.mark.skipif(native.extension is None, reason=native.why_not)
 

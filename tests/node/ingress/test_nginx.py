@@ -9,13 +9,13 @@ import ssl
 import bcrypt
 import pytest
 
-from control_plane.api import ingress_classes
-from control_plane.client.gvr import INGRESS_CLASSES, INGRESSES, NETWORK_POLICIES, PODS, SECRETS
-from node.ingress import basic_auth, from_ingress
-from node.ingress.proxy.interface import Answer, Entrance
-from node.ingress.proxy.message import read_request
-from node.ingress.router import Router
-from node.ingress.routes import Table
+from balsa_control_plane.api import ingress_classes
+from balsa_control_plane.client.gvr import INGRESS_CLASSES, INGRESSES, NETWORK_POLICIES, PODS, SECRETS
+from balsa_node.ingress import basic_auth, from_ingress
+from balsa_node.ingress.proxy.interface import Answer, Entrance
+from balsa_node.ingress.proxy.message import read_request
+from balsa_node.ingress.router import Router
+from balsa_node.ingress.routes import Table
 from tests.node.ingress.test_from_ingress import SERVICES, ingress, rule
 from tests.node.ingress.test_server import _polite_echo, answered, world  # noqa: F401
 from tests.support.waiting import eventually

@@ -7,12 +7,12 @@ from ipaddress import ip_network
 
 import pytest
 
-from node.ingress.backends import external_backend
-from node.ingress.inside import Inside
-from node.ingress.outside import Dialer
-from node.network.addresses import HOST_ADDRESS
-from node.network.egress.policy import Egress, Policy
-from node.proxy.rules import Backend
+from balsa_node.ingress.backends import external_backend
+from balsa_node.ingress.inside import Inside
+from balsa_node.ingress.outside import Dialer
+from balsa_node.network.addresses import HOST_ADDRESS
+from balsa_node.network.egress.policy import Egress, Policy
+from balsa_node.proxy.rules import Backend
 
 
 def dialer(egress, ports=(), **options):

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from node.ingress.proxy import client_side, exchange, server_side
-from node.ingress.routes import Changes, Destination, HeaderChanges, NewPath, Route
-from node.proxy.rules import Backend
+from balsa_node.ingress.proxy import client_side, exchange, server_side
+from balsa_node.ingress.routes import Changes, Destination, HeaderChanges, NewPath, Route
+from balsa_node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig, echo
 from tests.support.waiting import stretched
 

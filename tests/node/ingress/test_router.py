@@ -6,13 +6,13 @@ from collections import Counter
 
 import pytest
 
-from node.ingress.proxy.exchange import Forward
-from node.ingress.proxy.interface import Answer, Entrance
-from node.ingress.proxy.message import read_request
-from node.ingress.router import Router, header_of, renamed
-from node.ingress.routes import Changes, Destination, NewPath, Redirect, Route, Table
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Rule
+from balsa_node.ingress.proxy.exchange import Forward
+from balsa_node.ingress.proxy.interface import Answer, Entrance
+from balsa_node.ingress.proxy.message import read_request
+from balsa_node.ingress.router import Router, header_of, renamed
+from balsa_node.ingress.routes import Changes, Destination, NewPath, Redirect, Route, Table
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Rule
 
 HERE = Entrance("http", 20080, 80, {80: 20080, 443: 20443})
 LOW = Entrance("http", 80, 80, {80: 80, 443: 443})

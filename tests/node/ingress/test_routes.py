@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from node.ingress.routes import Asked, Condition, Kind, Route, Table, path_of
+from balsa_node.ingress.routes import Asked, Condition, Kind, Route, Table, path_of
 
 
 def ask(table: Table, url: str, method: str = "GET", **headers: str) -> str:

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from certs.ca import CertificateAuthority, KeyPair
-from control_plane.api import ingress_classes
-from control_plane.api.meta import Object
-from control_plane.client.gvr import (
+from balsa_certs.ca import CertificateAuthority, KeyPair
+from balsa_control_plane.api import ingress_classes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.gvr import (
     CUSTOM_RESOURCE_DEFINITIONS,
     ENDPOINT_SLICES,
     EVENTS,
@@ -27,7 +27,7 @@ from control_plane.client.gvr import (
     SECRETS,
     SERVICES,
 )
-from node.ingress.server import IngressServer, Settings
+from balsa_node.ingress.server import IngressServer, Settings
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.ingress.rig import echo
 from tests.support.waiting import eventually

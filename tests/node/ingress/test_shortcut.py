@@ -10,15 +10,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from control_plane.api import native
-from node.ingress.proxy import client_side
-from node.ingress.proxy.client_side import Proxy
-from node.ingress.proxy.exchange import Forward
-from node.ingress.proxy.interface import Entrance
-from node.ingress.proxy.message import read_request
-from node.ingress.proxy.server_side import Pool
-from node.ingress.router import Router
-from node.ingress.routes import Changes, Condition, Destination, Kind, Redirect, Route, Table
+from balsa_control_plane.api import native
+from balsa_node.ingress.proxy import client_side
+from balsa_node.ingress.proxy.client_side import Proxy
+from balsa_node.ingress.proxy.exchange import Forward
+from balsa_node.ingress.proxy.interface import Entrance
+from balsa_node.ingress.proxy.message import read_request
+from balsa_node.ingress.proxy.server_side import Pool
+from balsa_node.ingress.router import Router
+from balsa_node.ingress.routes import Changes, Condition, Destination, Kind, Redirect, Route, Table
 from tests.node.ingress import test_from_ingress
 from tests.node.ingress.gateway import build
 from tests.node.ingress.wires import Wire, Wires

@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors, ingress_classes
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from node.ingress import backends, certificates, listeners
-from node.ingress.gateway.controller import CONTROLLER
-from node.ingress.policies import Policies
-from node.ingress.routes import Destination
-from node.ingress.server import IngressServer, Settings
-from node.proxy.rules import Backend
+from balsa_control_plane.api import errors, ingress_classes
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.ingress import backends, certificates, listeners
+from balsa_node.ingress.gateway.controller import CONTROLLER
+from balsa_node.ingress.policies import Policies
+from balsa_node.ingress.routes import Destination
+from balsa_node.ingress.server import IngressServer, Settings
+from balsa_node.proxy.rules import Backend
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import alias, endpoint, port, service, slice_of
 from tests.node.ingress.gateway import build

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from node.ingress.proxy.client_side import Proxy
-from node.ingress.proxy.exchange import Forward
-from node.ingress.proxy.interface import Answer, Entrance
-from node.ingress.proxy.server_side import Pool
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend, Rule
+from balsa_node.ingress.proxy.client_side import Proxy
+from balsa_node.ingress.proxy.exchange import Forward
+from balsa_node.ingress.proxy.interface import Answer, Entrance
+from balsa_node.ingress.proxy.server_side import Pool
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Backend, Rule
 from tests.node.virtual_time import idle
 from tests.support.tables import Clock
 

@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 from cryptography import x509
 
-from certs import ca
-from control_plane.api import errors, machines, meta
-from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, SECRETS
-from node.machine import nodes
-from node.machine.enrolment import Enrolment
-from node.machine.nodes import Settings
+from balsa_certs import ca
+from balsa_control_plane.api import errors, machines, meta
+from balsa_control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, SECRETS
+from balsa_node.machine import nodes
+from balsa_node.machine.enrolment import Enrolment
+from balsa_node.machine.nodes import Settings
 from tests.control_plane.fakeapi import FakeApi
 from tests.support import builders
 

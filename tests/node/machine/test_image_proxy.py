@@ -7,12 +7,12 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from certs import tls
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from node.images.store import Store
-from node.machine import image_proxy
-from node.machine.image_proxy import ImageProxy
+from balsa_certs import tls
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_node.images.store import Store
+from balsa_node.machine import image_proxy
+from balsa_node.machine.image_proxy import ImageProxy
 from tests.support.ports import free_port
 
 GATEWAYS, OFF = ["127.0.0.1", "127.0.0.2"], None

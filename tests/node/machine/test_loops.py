@@ -13,16 +13,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from control_plane.api import errors, machines, meta
-from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS as REQUESTS
-from control_plane.client.gvr import NODES
-from control_plane.client.informer import InformerFactory
-from node.machine import main, membership
-from node.machine.enrolment import Denied
-from node.machine.membership import Membership
-from node.machine.nodes import Settings
-from node.machine.servers import Servers
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api import errors, machines, meta
+from balsa_control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS as REQUESTS
+from balsa_control_plane.client.gvr import NODES
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.machine import main, membership
+from balsa_node.machine.enrolment import Denied
+from balsa_node.machine.membership import Membership
+from balsa_node.machine.nodes import Settings
+from balsa_node.machine.servers import Servers
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.machine.test_enrolment import CIDR, node
 from tests.support.tables import Clock, awaited, outcome

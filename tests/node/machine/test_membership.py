@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.machines import Server
-from node.machine.membership import FORMAT, Membership
-from node.machine.nodes import Settings
+from balsa_control_plane.api.machines import Server
+from balsa_node.machine.membership import FORMAT, Membership
+from balsa_node.machine.nodes import Settings
 
 SERVERS = (Server("a", "192.0.2.1"), Server("b", "192.0.2.2", 1))
 

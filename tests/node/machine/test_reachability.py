@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.machine.reachability import MOST_MISSES, Reachability
+from balsa_node.machine.reachability import MOST_MISSES, Reachability
 from tests.node.machine.test_enrolment import node
 
 BOTH, SMALL_ONLY, NONE = ({"m2"}, {"m2"}), ({"m2"}, set()), (set(), set())

@@ -10,11 +10,11 @@ from unittest.mock import Mock
 import pytest
 from aiohttp import web
 
-from control_plane.api import machines
-from node.machine.image_server import ImageServer
-from node.network.netfilter import expressions as rule
-from node.network.overlay import device, relay
-from node.network.overlay.peers import Peer
+from balsa_control_plane.api import machines
+from balsa_node.machine.image_server import ImageServer
+from balsa_node.network.netfilter import expressions as rule
+from balsa_node.network.overlay import device, relay
+from balsa_node.network.overlay.peers import Peer
 
 MEMBER, STRANGER = "192.0.2.11", "192.0.2.66"
 

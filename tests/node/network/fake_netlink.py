@@ -19,10 +19,10 @@ from typing import Any
 
 import pytest
 
-from node import linux
-from node.network import holder, namespaces, rtnetlink
-from node.network.netfilter import wire
-from node.network.overlay import offloads
+from balsa_node import linux
+from balsa_node.network import holder, namespaces, rtnetlink
+from balsa_node.network.netfilter import wire
+from balsa_node.network.overlay import offloads
 from tests.node.network.fake_nftables import Nftables, each_attribute
 
 CREATE, EXCLUSIVE, REPLACE, ACK = 0x400, 0x200, 0x100, 0x4

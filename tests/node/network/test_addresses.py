@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.network import addresses, ipv6
-from node.network.addresses import AddressPool
-from node.network.errors import NoAddress
+from balsa_node.network import addresses, ipv6
+from balsa_node.network.addresses import AddressPool
+from balsa_node.network.errors import NoAddress
 
 
 def test_in_turn_and_released_ones_last() -> None:

@@ -6,7 +6,7 @@ import socket
 import pytest
 import uvloop
 
-from node.network.datagrams import Flow
+from balsa_node.network.datagrams import Flow
 
 
 @pytest.mark.parametrize("turns", range(1, 8))

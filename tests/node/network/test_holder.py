@@ -11,16 +11,16 @@ import resource
 import signal
 import socket
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from node.network import fabric, held_sockets, holder, links, listening
-from node.network.errors import HolderGone, NetworkError, NotPermitted
-from node.network.fabric import Capabilities, Mode
-from node.network.namespaces import HolderClient
+from balsa_base.program.installation import child_command
+from balsa_node.network import fabric, held_sockets, holder, links, listening
+from balsa_node.network.errors import HolderGone, NetworkError, NotPermitted
+from balsa_node.network.fabric import Capabilities, Mode
+from balsa_node.network.namespaces import HolderClient
 from tests.node.fake_kernel import CHILD, Kernel
 from tests.support.tables import Clock, awaited, outcome
 
@@ -29,9 +29,8 @@ def test_a_holder_answers_until_it_is_ended_and_has_no_second(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def start() -> subprocess.Popen[bytes]:
-        program = "import os; os.dup2(1, 3)\n" + fabric.HOLDER
-        root = Path(fabric.__file__).parents[2]
-        return subprocess.Popen([sys.executable, "-S", "-c", program, root, tmp_path], stdout=subprocess.PIPE)
+        command = child_command("balsa_node.network.holder:main", tmp_path)
+        return subprocess.Popen(["sh", "-c", 'exec "$@" 3>&1', "sh", *command], stdout=subprocess.PIPE)
 
     monkeypatch.chdir(tmp_path)
     (tmp_path / holder.SOCKET_NAME).touch()
@@ -65,7 +64,7 @@ def test_the_holder_inherits_only_its_pipes(
     tied = []
     monkeypatch.setattr(fcntl, "fcntl", lambda fd, *how: fd if how == (fcntl.F_DUPFD, 5) else None)
     monkeypatch.setattr(os, "execv", lambda path, argv: os.execve(path, argv, {}))
-    monkeypatch.setattr("node.linux.tie_to", tied.append)
+    monkeypatch.setattr("balsa_node.linux.tie_to", tied.append)
     with kernel, monkeypatch.context() as patch:
         patch.setattr(os, "write", lambda *_: None)  # exec does not return here either
         fabric._start_holder(Path("/network"), has_lifeline)
@@ -74,10 +73,7 @@ def test_the_holder_inherits_only_its_pipes(
         ["null"] * 3 + ["pipe", "pipe" if has_lifeline else "null"],
         [4] if has_lifeline else [],
     )
-    assert (Path(kernel.program[1][-2], "node/network/holder.py").exists(), kernel.program[1][-1]) == (
-        True,
-        "/network",
-    )
+    assert kernel.program[1] == child_command("balsa_node.network.holder:main", "/network")
     assert (kernel.settings["closed"][0], os.get_inheritable(kernel.pipes[-1][1])) == (5, has_lifeline)
 
 
@@ -122,7 +118,7 @@ def test_a_child_finds_out_what_the_kernel_allows(
 
     monkeypatch.setattr(links, "set_up_fabric", set_up)
     monkeypatch.setattr(
-        "node.subordinate_ids.enter_user_namespace", lambda flags: kernel.settings.update(entered=flags)
+        "balsa_node.subordinate_ids.enter_user_namespace", lambda flags: kernel.settings.update(entered=flags)
     )
     kernel.files.put({f"/proc/self/{name}": "" for name in ("setgroups", "uid_map", "gid_map")})
     kernel.files.put({f"/proc/sys/{name}": value for name, value in SETTINGS.items()})

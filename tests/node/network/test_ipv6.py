@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from node.network import ipv6
-from node.network.fabric import Fabric
-from node.network.ipv6 import SecondFamily
-from node.network.namespaces import run_in, socket_in
-from node.network.netns import NetnsNetwork
+from balsa_node.network import ipv6
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.ipv6 import SecondFamily
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.netns import NetnsNetwork
 from tests.support.waiting import stretched
 
 RANGES = ("10.244.0.0/16,fd00:10:244::/56", "10.96.0.0/16,fd00:10:96::/112")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.network.loopback import FILE, LoopbackNetwork, to_loopback, to_loopback_range
+from balsa_node.network.loopback import FILE, LoopbackNetwork, to_loopback, to_loopback_range
 
 
 @pytest.fixture

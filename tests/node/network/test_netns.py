@@ -15,13 +15,13 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from node.network import fabric as fabrics
-from node.network import links, netns
-from node.network.errors import HolderGone
-from node.network.fabric import Fabric
-from node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
-from node.network.netns import NetnsNetwork
-from node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
+from balsa_node.network import fabric as fabrics
+from balsa_node.network import links, netns
+from balsa_node.network.errors import HolderGone
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
 from tests.node.network.iproute import netlink
 from tests.node.runtime.pods import is_alive
 from tests.support import privileges
@@ -223,9 +223,9 @@ def test_attach_finds_what_create_made(fabric: Fabric) -> None:
 @pytest.mark.integration
 def test_the_holder_dies_with_its_parent(fabric: Fabric, tmp_path: Path) -> None:
     code = (
-        "import os, sys; from pathlib import Path; from node.network.fabric import Fabric\n"
+        "import os, sys; from pathlib import Path; from balsa_node.network.fabric import Fabric\n"
         f"fabric = Fabric.create(Path({str(tmp_path / 'lost')!r}))\n"
-        "from node.network.namespaces import HolderClient\n"
+        "from balsa_node.network.namespaces import HolderClient\n"
         "print(HolderClient(fabric.directory).pid, flush=True); os.kill(os.getpid(), 9)"
     )
     done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=False)

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from node.network.overlay import probe
+from balsa_node.network.overlay import probe
 
 REPLY, REQUEST = bytes(150), bytes(42) + b"\x08" + bytes(107)
 

@@ -14,8 +14,8 @@ from tests.support.waiting import stretched
 ROOT = Path(__file__).resolve().parents[3]
 RELAY = """
 import asyncio, socket, sys
-from node.network.namespaces import bound_socket
-from node.network.relay import TcpRelay
+from balsa_node.network.namespaces import bound_socket
+from balsa_node.network.relay import TcpRelay
 
 async def reach(*_):
     made = socket.socket()

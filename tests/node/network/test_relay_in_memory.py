@@ -10,8 +10,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.network import relay
-from node.network.relay import TcpRelay
+from balsa_node.network import relay
+from balsa_node.network.relay import TcpRelay
 
 
 class Wire:

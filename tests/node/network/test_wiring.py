@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from node.network import fabric, holder, ipv6, links
-from node.network.egress import forwarder
-from node.network.egress.outside import Outside
-from node.network.egress.policy import Egress, Policy
-from node.network.errors import HolderGone, NetworkError
-from node.network.fabric import Fabric
-from node.network.namespaces import HolderClient, run_in
-from node.network.netns import NetnsNetwork, port_name
-from node.network.overlay import device, peers, relay
+from balsa_node.network import fabric, holder, ipv6, links
+from balsa_node.network.egress import forwarder
+from balsa_node.network.egress.outside import Outside
+from balsa_node.network.egress.policy import Egress, Policy
+from balsa_node.network.errors import HolderGone, NetworkError
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import HolderClient, run_in
+from balsa_node.network.netns import NetnsNetwork, port_name
+from balsa_node.network.overlay import device, peers, relay
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import Packet
 from tests.support.tables import Clock, awaited, outcome

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from node.proxy import balancer
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend, Rule
+from balsa_node.proxy import balancer
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Backend, Rule
 from tests.support.tables import Clock
 
 A, B, C = (Backend(f"10.0.0.{number}", 80) for number in (1, 2, 3))

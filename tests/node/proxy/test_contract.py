@@ -9,12 +9,12 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from node import linux
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in, socket_in
-from node.network.policy import led
-from node.network.policy.family import NODE_PORTS
-from node.network.policy.model import Opening
+from balsa_node import linux
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.policy import led
+from balsa_node.network.policy.family import NODE_PORTS
+from balsa_node.network.policy.model import Opening
 from tests.node.proxy.town import OUTSIDE, PORT, REFUSED, Town, ask_from
 
 pytestmark = pytest.mark.integration

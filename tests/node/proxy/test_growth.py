@@ -7,13 +7,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
-from control_plane.client.informer import InformerFactory
-from node.network.fabric import Fabric
-from node.network.netns import NetnsNetwork
-from node.network.pacing import paced
-from node.proxy import service_proxy, userspace
-from node.proxy.merged import Merged
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.network.pacing import paced
+from balsa_node.proxy import service_proxy, userspace
+from balsa_node.proxy.merged import Merged
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.growth import assert_no_growth, counted_lines
 

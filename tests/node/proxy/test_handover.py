@@ -7,11 +7,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from node.proxy import handover
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend, Rule
-from node.proxy.shared_listener import SharedListener
-from node.proxy.userspace_tcp import TcpListener
+from balsa_node.proxy import handover
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Backend, Rule
+from balsa_node.proxy.shared_listener import SharedListener
+from balsa_node.proxy.userspace_tcp import TcpListener
 from tests.support.waiting import eventually, stretched
 
 

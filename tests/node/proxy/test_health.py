@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from node.agent.times import rfc3339
-from node.network.fabric import Fabric
-from node.network.netns import NetnsNetwork
-from node.proxy import metrics
-from node.proxy.service_proxy import ServiceProxy
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.agent.times import rfc3339
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy import metrics
+from balsa_node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, port, service, slice_of
 from tests.node.network.fake_netlink import Networks

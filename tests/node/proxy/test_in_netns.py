@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.client.gvr import ENDPOINT_SLICES, PODS, SERVICES
-from control_plane.client.informer import InformerFactory
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in, socket_in
-from node.network.netns import NetnsNetwork
-from node.proxy.service_proxy import ServiceProxy
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, PODS, SERVICES
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.waiting import eventually, stretched
 

@@ -10,9 +10,9 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from node.network.netfilter.batch import Batch
-from node.proxy.nft_table import NftTable, Place
-from node.proxy.rules import Backend, Listener, Rule
+from balsa_node.network.netfilter.batch import Batch
+from balsa_node.proxy.nft_table import NftTable, Place
+from balsa_node.proxy.rules import Backend, Listener, Rule
 
 PLACES = {
     4: Place("172.30.0.11", ip_network("10.244.1.0/24"), (ip_network("172.30.0.0/24"),)),

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from node.network import ipv6
-from node.network.fabric import Fabric
-from node.network.netfilter import flows
-from node.network.netns import NetnsNetwork
-from node.proxy import nft_table, nftables
-from node.proxy.refusals import Refusals
-from node.proxy.rules import Backend, Listener, Rule
+from balsa_node.network import ipv6
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.netfilter import flows
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy import nft_table, nftables
+from balsa_node.proxy.refusals import Refusals
+from balsa_node.proxy.rules import Backend, Listener, Rule
 from tests.node.network.fake_netlink import Networks
 from tests.node.network.fake_nftables import ACK, Packet
 from tests.support.tables import Clock

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from node.proxy.pod_ports import for_pod
-from node.proxy.rules import Backend, Listener
+from balsa_node.proxy.pod_ports import for_pod
+from balsa_node.proxy.rules import Backend, Listener
 
 NODE = "172.30.0.11"
 

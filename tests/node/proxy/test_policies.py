@@ -8,12 +8,12 @@ from contextlib import ExitStack
 
 import pytest
 
-from node.network.namespaces import bound_socket
-from node.network.netns import finish_connect
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend, Rule
-from node.proxy.userspace_tcp import TcpListener
-from node.proxy.userspace_udp import UdpListener
+from balsa_node.network.namespaces import bound_socket
+from balsa_node.network.netns import finish_connect
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import Backend, Rule
+from balsa_node.proxy.userspace_tcp import TcpListener
+from balsa_node.proxy.userspace_udp import UdpListener
 from tests.support.waiting import eventually, stretched
 
 HERE = "127.0.0.1"

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.network import port_mappings
-from node.network.held_sockets import until_readable
-from node.network.namespaces import bound_socket
-from node.proxy import published
+from balsa_node.network import port_mappings
+from balsa_node.network.held_sockets import until_readable
+from balsa_node.network.namespaces import bound_socket
+from balsa_node.proxy import published
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 

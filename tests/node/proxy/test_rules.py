@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from node.proxy.balancer import Balancer
-from node.proxy.rules import (
+from balsa_node.proxy.balancer import Balancer
+from balsa_node.proxy.rules import (
     HEALTH,
     SOURCE_RANGES_ANNOTATION,
     Backend,

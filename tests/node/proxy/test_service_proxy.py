@@ -15,12 +15,12 @@ from unittest.mock import Mock
 import pytest
 from aiohttp import ClientSession
 
-from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
-from control_plane.client.informer import InformerFactory
-from node.network.loopback import LoopbackNetwork
-from node.proxy import host_ports, service_proxy
-from node.proxy.service_proxy import ServiceProxy
-from node.proxy.slices import is_urgent
+from balsa_control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.network.loopback import LoopbackNetwork
+from balsa_node.proxy import host_ports, service_proxy
+from balsa_node.proxy.service_proxy import ServiceProxy
+from balsa_node.proxy.slices import is_urgent
 from tests.control_plane.fakeapi import FakeApi
 from tests.support.waiting import eventually
 
@@ -160,7 +160,7 @@ async def test_node_ports_on_the_host_change_hands(world: World) -> None:
 
 @pytest.fixture
 def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.proxy.service_proxy.RETRY_S", 0.05)
+    monkeypatch.setattr("balsa_node.proxy.service_proxy.RETRY_S", 0.05)
 
 
 @pytest.mark.usefixtures("quick_retries")

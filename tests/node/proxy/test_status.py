@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from node.proxy.status import STALE_S, TO_BE_DELETED, Progress, is_eligible
+from balsa_node.proxy.status import STALE_S, TO_BE_DELETED, Progress, is_eligible
 
 
 def test_a_proxy_is_unhealthy_only_when_a_change_has_waited_too_long() -> None:

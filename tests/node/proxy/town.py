@@ -9,14 +9,14 @@ from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from node.network.fabric import Fabric
-from node.network.interface import PodNetwork
-from node.network.namespaces import run_in, socket_in
-from node.network.netns import NetnsNetwork
-from node.proxy.local_addresses import LocalAddresses
-from node.proxy.nftables import Nftables
-from node.proxy.rules import Listener, Rule, Where, for_service
-from node.proxy.userspace import Userspace
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.interface import PodNetwork
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.proxy.local_addresses import LocalAddresses
+from balsa_node.proxy.nftables import Nftables
+from balsa_node.proxy.rules import Listener, Rule, Where, for_service
+from balsa_node.proxy.userspace import Userspace
 from tests.support.waiting import stretched
 
 T = TypeVar("T")

@@ -7,7 +7,7 @@ import json
 import sys
 from pathlib import Path
 
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods
 

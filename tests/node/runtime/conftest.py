@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods
 from tests.node.virtual_time import loops_for

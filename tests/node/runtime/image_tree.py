@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from node.images.interface import UnpackedImage
-from node.runtime.process.images import Image
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.images.interface import UnpackedImage
+from balsa_node.runtime.process.images import Image
+from balsa_node.runtime.process.runtime import ProcessRuntime
 
 PROGRAMS = (
     "sh",

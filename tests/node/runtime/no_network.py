@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.network.interface import PodNetwork
+from balsa_node.network.interface import PodNetwork
 
 
 class NoNetwork:

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, SandboxConfig
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, SandboxConfig
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.support.waiting import eventually
 
 

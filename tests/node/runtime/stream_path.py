@@ -19,18 +19,18 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
-from certs.ca import CertificateAuthority
-from certs.tls import client_context, server_context
-from component_base.transport import tls_layer
-from control_plane.apiserver.http1.connection import HttpConnection, Serving
-from control_plane.apiserver.kubelet import KubeletClient
-from control_plane.apiserver.messages import Request, Response
-from control_plane.apiserver.tunnels import Tunnels
-from control_plane.client.streams import handshake
-from control_plane.client.streams.duplex import SocketDuplex
-from control_plane.client.streams.errors import StreamReset
-from control_plane.client.streams.spdy.session import Session, Stream
-from node.agent.server import KubeletServer
+from balsa_base.transport import tls_layer
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.tls import client_context, server_context
+from balsa_control_plane.apiserver.http1.connection import HttpConnection, Serving
+from balsa_control_plane.apiserver.kubelet import KubeletClient
+from balsa_control_plane.apiserver.messages import Request, Response
+from balsa_control_plane.apiserver.tunnels import Tunnels
+from balsa_control_plane.client.streams import handshake
+from balsa_control_plane.client.streams.duplex import SocketDuplex
+from balsa_control_plane.client.streams.errors import StreamReset
+from balsa_control_plane.client.streams.spdy.session import Session, Stream
+from balsa_node.agent.server import KubeletServer
 from tests.support.waiting import eventually
 
 HOST = "127.0.0.1"

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import ContainerState, CreateError, SandboxState
-from node.runtime.process import limits
-from node.runtime.process.runtime import ProcessRuntime, kill_all
-from node.runtime.process.shim_client import ShimClient
+from balsa_node.runtime.interface import ContainerState, CreateError, SandboxState
+from balsa_node.runtime.process import limits
+from balsa_node.runtime.process.runtime import ProcessRuntime, kill_all
+from balsa_node.runtime.process.shim_client import ShimClient
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.support.waiting import eventually

@@ -11,12 +11,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from node.runtime.cri import log_rotation
-from node.runtime.interface import NotRunning
-from node.runtime.process import exec_output, image_files
-from node.runtime.process.exec_output import ExecOutput
-from node.runtime.process.shim.logs import ROTATION_DELAY_S, LogFile
-from node.runtime.process.trash import Trash
+from balsa_node.runtime.cri import log_rotation
+from balsa_node.runtime.interface import NotRunning
+from balsa_node.runtime.process import exec_output, image_files
+from balsa_node.runtime.process.exec_output import ExecOutput
+from balsa_node.runtime.process.shim.logs import ROTATION_DELAY_S, LogFile
+from balsa_node.runtime.process.trash import Trash
 from tests.support.waiting import eventually
 
 MIB = 1024 * 1024

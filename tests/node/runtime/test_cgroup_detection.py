@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import PodResources, Resources
-from node.runtime.process import limits
-from node.runtime.process.limits import Cpuset, Limiter
-from node.runtime.process.shim import cgroups
+from balsa_node.runtime.interface import PodResources, Resources
+from balsa_node.runtime.process import limits
+from balsa_node.runtime.process.limits import Cpuset, Limiter
+from balsa_node.runtime.process.shim import cgroups
 from tests.node.fake_kernel import Kernel
 
 ROOT, OWNER = Path("/sys/fs/cgroup"), Path("/state/node")

@@ -1,4 +1,4 @@
-"""What every runtime promises (node/runtime/interface.py); CRI's semantics where CRI has any."""
+"""What every runtime promises (node/balsa_node/runtime/interface.py); CRI's semantics where CRI has any."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import (
+from balsa_node.runtime.interface import (
     ContainerState,
     CreateError,
     Device,

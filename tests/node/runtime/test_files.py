@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.cri import requests
-from node.runtime.cri.containerd import pause_image, settings
-from node.runtime.interface import ContainerConfig, Mount, Resources, SandboxConfig, SecurityContext
-from node.runtime.process import etc_files
-from node.runtime.process.records import ContainerRecord, Records, SandboxRecord
+from balsa_node.runtime.cri import requests
+from balsa_node.runtime.cri.containerd import pause_image, settings
+from balsa_node.runtime.interface import ContainerConfig, Mount, Resources, SandboxConfig, SecurityContext
+from balsa_node.runtime.process import etc_files
+from balsa_node.runtime.process.records import ContainerRecord, Records, SandboxRecord
 
 POD = SandboxConfig("shop", "web", "uid", 0, "web", "/logs")
 CONTAINER = ContainerConfig("c", 0, "image", [], [], (("A", "1"),), "c/0.log")

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods
 from tests.node.runtime.test_streams import Taken, run
 from tests.support.waiting import eventually

@@ -10,15 +10,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from node.images import uses
-from node.images.engines import Finder
-from node.images.errors import Damaged, PullFailed, Unreachable
-from node.images.interface import PullRequest
-from node.images.store import BUILT, LOADED, PULLED, Store
-from node.runtime.interface import ContainerConfig, ImageError
-from node.runtime.process.images import ImageStore, PullMode
-from node.runtime.process.records import ContainerRecord
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.images import uses
+from balsa_node.images.engines import Finder
+from balsa_node.images.errors import Damaged, PullFailed, Unreachable
+from balsa_node.images.interface import PullRequest
+from balsa_node.images.store import BUILT, LOADED, PULLED, Store
+from balsa_node.runtime.interface import ContainerConfig, ImageError
+from balsa_node.runtime.process.images import ImageStore, PullMode
+from balsa_node.runtime.process.records import ContainerRecord
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.no_network import NoNetwork
 from tests.support.tables import awaited
 
@@ -60,7 +60,8 @@ class Node:
 @pytest.fixture(autouse=True)
 def _no_mirrors(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "node.images.hosts.endpoints", lambda domain, _: [SimpleNamespace(is_local=domain == "localhost")]
+        "balsa_node.images.hosts.endpoints",
+        lambda domain, _: [SimpleNamespace(is_local=domain == "localhost")],
     )
 
 

@@ -9,10 +9,10 @@ from urllib.parse import quote
 
 import pytest
 
-from node.runtime.interface import CreateError, ImageError, ImageStatus, Mount, SecurityContext
-from node.runtime.process.images import ImageStore
-from node.runtime.process.runtime import ProcessRuntime
-from node.runtime.process.set_images import normalise
+from balsa_node.runtime.interface import CreateError, ImageError, ImageStatus, Mount, SecurityContext
+from balsa_node.runtime.process.images import ImageStore
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.set_images import normalise
 from tests.node.runtime.image_tree import copy_programs
 from tests.node.runtime.pods import Pods
 

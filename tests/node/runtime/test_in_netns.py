@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from node.network.fabric import Fabric
-from node.network.namespaces import HolderClient
-from node.network.netns import NetnsNetwork
-from node.runtime.interface import CreateError
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import HolderClient
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.runtime.interface import CreateError
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, is_alive
 from tests.support.waiting import eventually
 

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from node.runtime import inherited
+from balsa_node.runtime import inherited
 
 NONE = resource.RLIM_INFINITY
 SPAWNER = """
@@ -20,7 +20,7 @@ for name, soft in (("STACK", 1 << 21), ("NOFILE", 64), ("FSIZE", 1 << 30), ("SIG
         resource.setrlimit(number, (soft, resource.getrlimit(number)[1]))
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
         print(900, file=open("/proc/self/oom_score_adj", "w"), flush=True)
-from node.runtime.process.shim import spawner
+from balsa_node.runtime.process.shim import spawner
 ours, theirs = socket.socketpair()
 os.dup2(ours.fileno(), 0)
 theirs.close()

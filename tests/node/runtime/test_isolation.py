@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import CreateError, Mount, Resources, SecurityContext
-from node.runtime.process import spec
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.interface import CreateError, Mount, Resources, SecurityContext
+from balsa_node.runtime.process import spec
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.support.waiting import eventually
@@ -395,7 +395,7 @@ def test_a_kernel_without_recursive_read_only_mounts(tmp_path: Path) -> None:
     script = f"""
 import os, sys
 sys.path.insert(0, {str(ROOT)!r})
-from node import linux
+from balsa_node import linux
 linux._SYS_MOUNT_SETATTR = 1_000_000
 if os.geteuid():
     linux.enter_user_namespace()

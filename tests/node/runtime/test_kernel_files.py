@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from node import linux
-from node.runtime.process.shim import kernel_files
+from balsa_node import linux
+from balsa_node.runtime.process.shim import kernel_files
 
 READ_ONLY, NOSUID, NODEV, NOEXEC, BIND, RECURSIVE = 1, 2, 4, 8, 4096, 16384
 SAFE = NOSUID | NODEV | NOEXEC

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from node.images.interface import UnpackedImage
-from node.runtime.interface import (
+from balsa_node.images.interface import UnpackedImage
+from balsa_node.runtime.interface import (
     ContainerConfig,
     ContainerState,
     CreateError,
@@ -20,10 +20,10 @@ from node.runtime.interface import (
     SandboxConfig,
     SecurityContext,
 )
-from node.runtime.process import mounts, runtime, spec
-from node.runtime.process.isolation import Isolation
-from node.runtime.process.limits import Limiter
-from node.runtime.process.shim import layers
+from balsa_node.runtime.process import mounts, runtime, spec
+from balsa_node.runtime.process.isolation import Isolation
+from balsa_node.runtime.process.limits import Limiter
+from balsa_node.runtime.process.shim import layers
 from tests.node.runtime.no_network import NoNetwork
 
 ISOLATED = Isolation(True, ids=2, layers_on_disk=True)
@@ -231,7 +231,7 @@ async def test_the_size_of_what_a_running_container_has_written(
         return await made.writable_layer("c")
 
     monkeypatch.setattr(runtime, "os", SimpleNamespace(statvfs=statvfs))
-    monkeypatch.setattr("node.disk_usage.tree", {Path("a"): (50, 1), Path("b"): (9, 3)}.get)
+    monkeypatch.setattr("balsa_node.disk_usage.tree", {Path("a"): (50, 1), Path("b"): (9, 3)}.get)
     found = [await size(Isolation(True)), await size(ISOLATED)]
     assert found == ([DiskUsage(700, 14), DiskUsage(59, 4)] if state == "running" else [DiskUsage(0, 0)] * 2)
     assert await size(Isolation(False)) == await size(Isolation(True), pid=8) == DiskUsage(0, 0)

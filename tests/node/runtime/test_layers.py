@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from node.images.layers import Info, Layers
-from node.runtime.interface import CreateError, Mount, RuntimeError_, SecurityContext
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.images.layers import Info, Layers
+from balsa_node.runtime.interface import CreateError, Mount, RuntimeError_, SecurityContext
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime import image_tree
 from tests.node.runtime.pods import Pods, log_text
 

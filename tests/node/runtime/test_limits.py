@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from node.runtime.interface import (
+from balsa_node.runtime.interface import (
     BelowUsage,
     MemoryVolume,
     Mount,
@@ -17,11 +17,11 @@ from node.runtime.interface import (
     Resources,
     UpdateError,
 )
-from node.runtime.process.limits import sweep
-from node.runtime.process.runtime import ProcessRuntime
-from node.runtime.process.shim import cgroups
-from node.runtime.process.shim import processes as processes_of_shim
-from node.runtime.process.shim.container import Container
+from balsa_node.runtime.process.limits import sweep
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.shim import cgroups
+from balsa_node.runtime.process.shim import processes as processes_of_shim
+from balsa_node.runtime.process.shim.container import Container
 from tests.node.runtime.pods import Pods
 from tests.support.waiting import eventually
 

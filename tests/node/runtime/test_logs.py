@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.process.shim.logs import MAX_LINE_BYTES, LineSplitter, LogFile, record, timestamp
+from balsa_node.runtime.process.shim.logs import MAX_LINE_BYTES, LineSplitter, LogFile, record, timestamp
 
 LONG = b"x" * MAX_LINE_BYTES
 

@@ -6,10 +6,10 @@ import dataclasses
 
 import pytest
 
-from node.runtime.interface import BelowUsage, ContainerState, PodResources, Resources
-from node.runtime.process.limits import Limiter
-from node.runtime.process.runtime import ProcessRuntime
-from node.runtime.process.shim.memory_watch import MemoryWatch, victims
+from balsa_node.runtime.interface import BelowUsage, ContainerState, PodResources, Resources
+from balsa_node.runtime.process.limits import Limiter
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.shim.memory_watch import MemoryWatch, victims
 from tests.node.runtime.pods import Pods
 
 MIB = 2**20

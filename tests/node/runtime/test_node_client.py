@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.runtime.interface import CreateError
-from node.runtime.process import node_client
+from balsa_node.runtime.interface import CreateError
+from balsa_node.runtime.process import node_client
 
 NETWORK = SimpleNamespace(host_netns_path="", lifeline_pid=1)
 HOST = SimpleNamespace(hidden=(), isolation=SimpleNamespace(user_namespace=False, overlay_options=""))

@@ -14,12 +14,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.network.errors import NetworkError
-from node.runtime import interface, leftovers
-from node.runtime.interface import Mount, Resources, Streams, TerminalSize
-from node.runtime.process import limits, streaming
-from node.runtime.process.runtime import ProcessRuntime
-from node.runtime.process.shim_client import Spawner
+from balsa_node.network.errors import NetworkError
+from balsa_node.runtime import interface, leftovers
+from balsa_node.runtime.interface import Mount, Resources, Streams, TerminalSize
+from balsa_node.runtime.process import limits, streaming
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.shim_client import Spawner
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.node.runtime.test_streams import Given, Taken
@@ -53,7 +53,7 @@ async def start(tmp_path: Path, spawner: Spawner, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(
         os, "kill", lambda pid, number: kill(pid, number) if pid > 1 else pytest.fail(f"kill {pid}")
     )
-    monkeypatch.setattr("node.runtime.process.runtime.Spawner", lambda: spawner)
+    monkeypatch.setattr("balsa_node.runtime.process.runtime.Spawner", lambda: spawner)
     monkeypatch.setattr(limits, "detect", lambda _: limits.Limiter(0))
 
     async def restart() -> ProcessRuntime:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from node.runtime import oom
-from node.runtime.interface import NotFound
-from node.runtime.process.shim_client import ShimGone
+from balsa_node.runtime import oom
+from balsa_node.runtime.interface import NotFound
+from balsa_node.runtime.process.shim_client import ShimGone
 
 
 async def test_only_the_shim_of_the_container_is_asked(tmp_path):

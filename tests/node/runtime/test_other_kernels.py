@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from cluster.supervisor import fork
-from node import linux
-from node.runtime.interface import Resources, SecurityContext
-from node.runtime.process import limits, shim_client
-from node.runtime.process.isolation import Isolation
-from node.runtime.process.limits import Limiter
-from node.runtime.process.shim import capabilities, cgroups, launch, processes
-from node.runtime.process.shim.probe import probe
+from balsa_launcher.supervisor import fork
+from balsa_node import linux
+from balsa_node.runtime.interface import Resources, SecurityContext
+from balsa_node.runtime.process import limits, shim_client
+from balsa_node.runtime.process.isolation import Isolation
+from balsa_node.runtime.process.limits import Limiter
+from balsa_node.runtime.process.shim import capabilities, cgroups, launch, processes
+from balsa_node.runtime.process.shim.probe import probe
 from tests.node.runtime.pods import Pods
 
 LIMITED = Resources(cpu_quota_us=50_000, memory_limit_bytes=2**26)
@@ -136,7 +136,7 @@ async def test_containers_share_processes_on_a_node_that_lacks_a_capability(
     pods: Pods, lacking: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     drop = (
-        "from node import linux; "
+        "from balsa_node import linux; "
         f"held = linux.effective_capabilities() & ~{capabilities.mask_of([lacking])}; "
         "linux.set_capabilities(held, held, 0); "
     )

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import MemoryVolume, Mount, SecurityContext
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.interface import MemoryVolume, Mount, SecurityContext
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime import image_tree
 from tests.node.runtime.pods import Pods
 from tests.support import privileges

@@ -4,8 +4,8 @@ import json
 import os
 import subprocess
 
-from node.runtime import pausing
-from node.runtime.process.shim_client import ShimClient
+from balsa_node.runtime import pausing
+from balsa_node.runtime.process.shim_client import ShimClient
 
 
 def test_only_processes_below_the_shim_are_paused_and_resumed(tmp_path, monkeypatch):

@@ -7,8 +7,8 @@ from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
-from node import linux
-from node.runtime.process.pod_mounts import Finder
+from balsa_node import linux
+from balsa_node.runtime.process.pod_mounts import Finder
 
 NODE = SimpleNamespace(pid=7, machine=5)
 POINTS = {

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from node.runtime.interface import RUNTIME_DEFAULT, CreateError, SecurityContext
-from node.runtime.process.runtime import ProcessRuntime
-from node.runtime.process.seccomp import profile
+from balsa_node.runtime.interface import RUNTIME_DEFAULT, CreateError, SecurityContext
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.seccomp import profile
 from tests.node.runtime.pods import Pods, log_text
 
 PYTHON = "/usr/bin/python3"

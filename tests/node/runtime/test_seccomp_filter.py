@@ -9,7 +9,7 @@ import struct
 
 import pytest
 
-from node.runtime.process.seccomp import one_user, profile
+from balsa_node.runtime.process.seccomp import one_user, profile
 
 X86_64, I386, AARCH64 = 0xC000003E, 0x40000003, 0xC00000B7
 ALLOW, KILL, ERRNO = 0x7FFF0000, 0x80000000, 0x00050000

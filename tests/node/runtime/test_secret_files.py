@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.runtime import leftovers
-from node.runtime.cri import records as cri
-from node.runtime.interface import ContainerConfig
-from node.runtime.process.records import ContainerRecord, Records
+from balsa_node.runtime import leftovers
+from balsa_node.runtime.cri import records as cri
+from balsa_node.runtime.interface import ContainerConfig
+from balsa_node.runtime.process.records import ContainerRecord, Records
 
 CONFIG = ContainerConfig(
     "main", 3, "app", ["run", "s3cret"], ["s3cret"], [("PASSWORD", "s3cret")], "main/3.log"

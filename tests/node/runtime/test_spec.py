@@ -9,17 +9,17 @@ from typing import Any
 
 import pytest
 
-from node.images.interface import UnpackedImage
-from node.runtime.interface import (
+from balsa_node.images.interface import UnpackedImage
+from balsa_node.runtime.interface import (
     ContainerConfig,
     CreateError,
     PodResources,
     Resources,
     SandboxConfig,
 )
-from node.runtime.process import spec
-from node.runtime.process.limits import NO_PLAN, Cpuset, Limiter, weight_of
-from node.runtime.process.shim import capabilities
+from balsa_node.runtime.process import spec
+from balsa_node.runtime.process.limits import NO_PLAN, Cpuset, Limiter, weight_of
+from balsa_node.runtime.process.shim import capabilities
 from tests.support.waiting import stretched
 
 HOST = UnpackedImage("", "docker.io/library/x:latest", "", (), {}, 0)

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from node.runtime.interface import CreateError
-from node.runtime.process.runtime import ProcessRuntime
-from node.runtime.process.sandbox import Sandbox
+from balsa_node.runtime.interface import CreateError
+from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.process.sandbox import Sandbox
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.support.waiting import eventually
 

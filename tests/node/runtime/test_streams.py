@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import ExecTimeout, NotRunning, StartError, Streams, TerminalSize
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.interface import ExecTimeout, NotRunning, StartError, Streams, TerminalSize
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
 from tests.support.waiting import eventually, stretched
 
@@ -237,6 +237,6 @@ async def test_children_may_hold_the_output_beyond_the_timeout_but_not_for_ever(
         container, ["sh", "-c", f"(sleep {timeout_s + 0.5}; echo a) &"], timeout_s
     )
     assert result.stdout == b"a\n"
-    monkeypatch.setattr("node.runtime.process.exec_output.OPEN_OUTPUT_S", 0)
+    monkeypatch.setattr("balsa_node.runtime.process.exec_output.OPEN_OUTPUT_S", 0)
     with pytest.raises(ExecTimeout):
         await runtime.exec_sync(container, ["sh", "-c", "sleep 60 &"], timeout_s)

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from node.runtime.process.system_overlays import Overlays
+from balsa_node.runtime.process.system_overlays import Overlays
 
 VOLUME = {"source": "/etc", "node_path": "/etc", "target": "/v", "read_only": True}
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.runtime.beside import HANDLER, WithBuiltIn
-from node.runtime.interface import ContainerConfig, ContainerState, SandboxConfig
+from balsa_node.runtime.beside import HANDLER, WithBuiltIn
+from balsa_node.runtime.interface import ContainerConfig, ContainerState, SandboxConfig
 from tests.node.agent.doubles import FakeRuntime
 
 

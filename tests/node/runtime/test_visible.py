@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.interface import Mount
-from node.runtime.process import visible
+from balsa_node.runtime.interface import Mount
+from balsa_node.runtime.process import visible
 
 
 @pytest.fixture

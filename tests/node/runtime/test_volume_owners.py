@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.agent.volumes.local_path import DIRECTORY
-from node.runtime.interface import ContainerUser, Mount
-from node.runtime.process import volume_owners
+from balsa_node.agent.volumes.local_path import DIRECTORY
+from balsa_node.runtime.interface import ContainerUser, Mount
+from balsa_node.runtime.process import volume_owners
 
 ROOT, WEB = ContainerUser(0, 0, ()), ContainerUser(101, 102, ())
 

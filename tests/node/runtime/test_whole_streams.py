@@ -20,10 +20,10 @@ from urllib.parse import urlencode
 
 import pytest
 
-from component_base.transport import tls_layer
-from control_plane.client.streams.spdy import session
-from node.agent.streaming import over_spdy, over_websocket
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_base.transport import tls_layer
+from balsa_control_plane.client.streams.spdy import session
+from balsa_node.agent.streaming import over_spdy, over_websocket
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
 from tests.node.runtime.stream_path import BINARY, HOST, Client, served
 from tests.support.waiting import eventually

@@ -9,7 +9,7 @@ from contextlib import closing
 from http.client import HTTPSConnection
 from typing import Any, NamedTuple
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 from tests.peers.api.route_cells import (
     APPLY,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from datetime import date
 
-from control_plane.api import meta
+from balsa_control_plane.api import meta
 from tests.peers.api.stage import Stage
 
 Steps = Iterator[str]

@@ -63,7 +63,7 @@ def scheduler(side: Harness) -> AbstractContextManager[None]:
 def _component(side: Harness, name: str, flags: list[str]) -> Iterator[None]:
     """Run one side's component. Balsa's is that of the checkout `BALSA_TEST_CHECKOUT`, if it is set."""
     program = (
-        [f"kube-{name}"] if isinstance(side, Kubernetes) else [sys.executable, "-m", "cluster.cli", name]
+        [f"kube-{name}"] if isinstance(side, Kubernetes) else [sys.executable, "-m", "balsa_cluster", name]
     )
     common = [
         f"--kubeconfig={side.directory}/pki/admin.kubeconfig",

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from control_plane.api import meta
+from balsa_control_plane.api import meta
 from tests.conformance.client import Client, Resource
 from tests.peers.api.comparing import event_form, plain
 from tests.support.waiting import until

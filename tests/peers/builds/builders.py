@@ -9,15 +9,15 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from node.images import export
-from node.images.archive import Found
-from node.images.reference import normalise
-from node.images.store import Store
-from tests.cluster.builder import images
+from balsa_node.images import export
+from balsa_node.images.archive import Found
+from balsa_node.images.reference import normalise
+from balsa_node.images.store import Store
 from tests.node.images.build import Image
 from tests.peers.builds import contents
 from tests.peers.builds.sandbox import Sandbox, need
-from tests.support.ordinary_user import ROOT
+from tests.support.layout import python_path
+from tests.tools.builder import images
 
 _AS_BUILDCTL = {"--build-arg": "--opt=build-arg:", "--target": "--opt=target=", "--secret": "--secret="}
 _CONTAINERS_CONF = """
@@ -72,9 +72,9 @@ class Balsa:
     def __init__(self, sandbox: Sandbox, builder: str, user: Sequence[str] = ()) -> None:
         self.sandbox, self.builder, self._store = sandbox, builder, sandbox.directory / "images"
         self.output = ""  # of the last build
-        self._command = (*user, sys.executable, "-m", "cluster.cli", "image")
+        self._command = (*user, sys.executable, "-m", "balsa_cluster", "image")
         sandbox.environment |= {
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": python_path(),
             "BALSA_HOME": str(sandbox.directory / "home"),
             "BALSA_IMAGES": str(self._store),
         }

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from tests.cluster.builder import images
 from tests.node.images.build import Image, layer
+from tests.tools.builder import images
 
 # It stands for a compiler: its output depends on the name, mode, owner and text of every file below its arguments.
 _SEEN = b"""#!/bin/sh -f

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from tests.cluster.builder import images
 from tests.e2e.test_builds import *  # noqa: F403
 from tests.e2e.test_builds import user_of
+from tests.tools.builder import images
 
 
 @pytest.fixture(scope="module")

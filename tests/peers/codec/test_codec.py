@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from control_plane.api import nulls, protobuf, sources
+from balsa_control_plane.api import nulls, protobuf, sources
 from tests.peers.codec.filled import VARIANTS, ZEROS, Filler
 
 pytestmark = [

@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 from typing import Any
 
-from control_plane.api import meta
+from balsa_control_plane.api import meta
 from tests.conformance.client import ApiError, Client, Resource
 from tests.peers.api.comparing import event_form, plain
 from tests.peers.api.scenarios import CLAIM, CONTAINERS

@@ -14,7 +14,7 @@ from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import Any
 
-from control_plane.api import meta
+from balsa_control_plane.api import meta
 from tests.conformance.client import Client
 from tests.peers.api import stage
 from tests.support.waiting import until

@@ -14,10 +14,10 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from node.ingress import from_ingress
-from node.ingress.proxy import client_side
-from node.ingress.routes import Table
-from node.proxy.rules import Backend
+from balsa_node.ingress import from_ingress
+from balsa_node.ingress.proxy import client_side
+from balsa_node.ingress.routes import Table
+from balsa_node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig
 from tests.node.ingress.test_nginx import annotated, find_service
 from tests.peers.ingress import ends, known, traffic

@@ -17,10 +17,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
-from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION
-from node.runtime.cri.containerd import pause_image, settings
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api.kubelet_port import HOST_PORT_ANNOTATION
+from balsa_node.runtime.cri.containerd import pause_image, settings
 from tests.conformance.client import Client, Object
 from tests.support import privileges
 from tests.support.waiting import until

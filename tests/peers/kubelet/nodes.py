@@ -14,7 +14,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from node import linux
+from balsa_node import linux
 from tests.conformance.client import Client
 from tests.peers.kubelet import image
 from tests.peers.kubelet.kubelet import Kubelet
@@ -37,7 +37,7 @@ class Cluster(NamedTuple):
     def balsa(self, *words: str) -> None:
         own = {"BALSA_HOME": f"{self.directory}/home", "BALSA_IMAGES": f"{self.directory}/images"}
         done = subprocess.run(
-            [sys.executable, "-m", "cluster.cli", *words],
+            [sys.executable, "-m", "balsa_cluster", *words],
             env=os.environ | own | {"BALSA_OFFLINE": "1", "BALSA_QUICK_STOP": "0"},
             cwd=os.environ.get("BALSA_TEST_CHECKOUT") or Path(__file__).parents[3],
             capture_output=True,

@@ -19,10 +19,11 @@ from pathlib import Path
 
 import pytest
 
-from store.client import StoreClient, StoreError, prefix_end
+from balsa_store.client import StoreClient, StoreError, prefix_end
 from tests.chaos.run import Chaos
 from tests.peers import go_programs, seeds
 from tests.peers.locks import contender
+from tests.support.layout import python_path
 from tests.support.waiting import eventually
 
 pytestmark = [
@@ -91,7 +92,7 @@ class Contest(Chaos):
         with self._path.open("ab") as history:
             return await asyncio.create_subprocess_exec(
                 *(sys.executable, "-P", contender.__file__, str(self.rng.random()), form, self._defect),
-                env=os.environ | variables | {"PYTHONPATH": CHECKOUT},
+                env=os.environ | variables | {"PYTHONPATH": python_path(Path(CHECKOUT))},
                 stdout=history,
                 cwd=self._path.parent,
             )

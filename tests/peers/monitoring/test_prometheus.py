@@ -16,9 +16,9 @@ from urllib.request import urlopen
 
 import pytest
 
-from certs import tls
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
+from balsa_certs import tls
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.kubeconfig import KubeConfig
 from tests.e2e.conftest import Cluster
 from tests.peers.monitoring import alerts
 from tests.peers.monitoring.dashboards import DASHBOARDS, MISSING_ON_PURPOSE
@@ -257,5 +257,5 @@ def _start(cluster: Cluster, directory: Path) -> subprocess.Popen[bytes]:
         f"--web.listen-address={ADDRESS}",
         "--log.level=warn",
     )
-    command = [sys.executable, "-m", "cluster.cli", "net", "prometheus", *flags]
+    command = [sys.executable, "-m", "balsa_cluster", "net", "prometheus", *flags]
     return subprocess.Popen(command, env={**os.environ, "BALSA_HOME": str(cluster.home)})

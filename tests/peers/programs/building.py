@@ -12,7 +12,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from component_base.program import user_directories
+from balsa_base.program import user_directories
 
 MODULE = Path(__file__).with_name("go")
 KUEUE_MODULE, CHAINSAW_MODULE = MODULE.with_name("kueue"), MODULE.with_name("chainsaw")

@@ -10,7 +10,6 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from balsa_cluster.balsa import COMMAND
 from tests.peers.programs.network import no_route_out
 
 # Gomega's default of one second is too short for a busy machine, and so are envtest's 20 s.
@@ -32,7 +31,9 @@ def failures(suite: Path, directory: Path, scratch: Path) -> dict[str, str]:
     """Run a compiled suite in its package's directory, and return the message of each spec that failed."""
     report = scratch / f"{suite.name}.json"
     with no_route_out():
-        assets = subprocess.check_output([sys.executable, COMMAND, "envtest"], text=True).strip()
+        assets = subprocess.check_output(
+            [sys.executable, "-m", "balsa_cluster", "envtest"], text=True
+        ).strip()
         environment = os.environ | _TIMEOUTS | {"KUBEBUILDER_ASSETS": assets, "USE_EXISTING_CLUSTER": "false"}
         flags = ["-test.v", f"-test.skip={_DOWNLOADING}", f"-ginkgo.json-report={report}"]
         command = [*_CONTAINED, suite, *flags]

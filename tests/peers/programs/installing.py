@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from balsa_cluster import Cluster
-from node.images.manifest import architecture
+from balsa_node.images.manifest import architecture
 from tests.node.images.build import digest, layer
 
 _NOT_ROOT = "65532"

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from balsa_cluster import Cluster
-from node import linux
+from balsa_node import linux
 from tests.support import privileges
 
 WAIT_S = 180.0

@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from node.images.manifest import architecture
+from balsa_node.images.manifest import architecture
 from tests.node.images.build import Entry, digest, layer
 from tests.peers.runtime.case import REPORT, Case, directory, link, program
 

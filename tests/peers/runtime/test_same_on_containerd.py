@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from node.runtime.cri.containerd import local
+from balsa_node.runtime.cri.containerd import local
 from tests.peers.runtime import cases_of_images, cases_of_pods, cases_of_volumes, images, observe
 from tests.peers.runtime.case import Case, Obj
 
@@ -32,7 +32,7 @@ def outcomes(
         patch.delenv("BALSA_QUICK_STOP")
         patch.setenv("BALSA_IMAGES", str(root / "images"))
         archive = images.write(root / "images.tar", chosen)
-        subprocess.run([sys.executable, "-m", "cluster.cli", "image", "load", archive], check=True)
+        subprocess.run([sys.executable, "-m", "balsa_cluster", "image", "load", archive], check=True)
         return [observe.run(each, chosen, root / "machine") for each in RUNTIMES]
 
 

@@ -15,7 +15,7 @@ from pprint import pformat
 
 import pytest
 
-from node.runtime.cri.containerd import local
+from balsa_node.runtime.cri.containerd import local
 from tests.peers.runtime import cases_of_images, cases_of_pods, cases_of_volumes, images, machines, observe
 from tests.peers.runtime.case import VARIABLES, WHO, Case, Obj, directory, modes
 from tests.peers.runtime.cases_of_pods import resources, run_in, secured

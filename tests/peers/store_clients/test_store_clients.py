@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization
 
+from balsa_certs.ca import private_pem
 from balsa_cluster import Cluster
-from certs.ca import private_pem
 from tests.peers import go_programs
 from tests.peers.clients import programs
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from control_plane.api import fencing_token, meta
-from control_plane.api.meta import Object
-from control_plane.apiserver.recording.authors import WORKING
-from control_plane.apiserver.storage.objects import Objects
-from control_plane.client import gvr
-from store.client.types import TxnResponse
+from balsa_control_plane.api import fencing_token, meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.recording.authors import WORKING
+from balsa_control_plane.apiserver.storage.objects import Objects
+from balsa_control_plane.client import gvr
+from balsa_store.client.types import TxnResponse
 from tests.sim.cluster import insight
 from tests.sim.cluster.facts import Facts, Write, is_deletion, title
 from tests.sim.cluster.history import version

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.apiserver.watch_cache.feed import Feed
-from control_plane.client import gvr
-from control_plane.client.gvr import GVR
-from control_plane.client.indexer import key_of
-from control_plane.client.informer import Informer, drop_managed_fields
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
-from control_plane.scheduler.scheduler import Scheduler
-from node.agent.manager import PodManager
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.watch_cache.feed import Feed
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.gvr import GVR
+from balsa_control_plane.client.indexer import key_of
+from balsa_control_plane.client.informer import Informer, drop_managed_fields
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.scheduler.scheduler import Scheduler
+from balsa_node.agent.manager import PodManager
 from tests.sim.cluster import insight
 from tests.sim.cluster.facts import Facts, is_terminal, millicores, node_of, title
 from tests.sim.cluster.history import Selection, versions

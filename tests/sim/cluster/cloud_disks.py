@@ -12,14 +12,14 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.cloud.local import fencing, mounts
-from control_plane.cloud.local.disk_driver import NAME
-from control_plane.cloud.local.disks import Disks
-from node.agent.plugins import csi_driver
-from node.agent.plugins import mounts as agent_mounts
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.cloud.local import fencing, mounts
+from balsa_control_plane.cloud.local.disk_driver import NAME
+from balsa_control_plane.cloud.local.disks import Disks
+from balsa_node.agent.plugins import csi_driver
+from balsa_node.agent.plugins import mounts as agent_mounts
 from tests.sim.cluster import unix_rpc
 from tests.sim.cluster.facts import Facts, is_terminal, node_of
 from tests.sim.cluster.history import Change

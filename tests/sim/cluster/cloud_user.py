@@ -10,11 +10,11 @@ import asyncio
 import random
 from collections.abc import Awaitable, Iterator
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.cloud.local.disk_driver import STORAGE_CLASS
-from control_plane.controllers.volumes.attachments import MAX_WAIT_FOR_UNMOUNT_S, OUT_OF_SERVICE_TAINT
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.cloud.local.disk_driver import STORAGE_CLASS
+from balsa_control_plane.controllers.volumes.attachments import MAX_WAIT_FOR_UNMOUNT_S, OUT_OF_SERVICE_TAINT
 from tests.sim.cluster.cluster import FOR_GOOD_S, Cluster
 from tests.sim.cluster.facts import (
     Facts,

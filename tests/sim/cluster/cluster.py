@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from component_base.program.process import FatalError, Lifecycle
-from store.raft import RaftNode
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_store.raft import RaftNode
 from tests.sim.cluster import nodes, programs
 from tests.sim.cluster.disk import Disk
 from tests.sim.cluster.journal import Journal

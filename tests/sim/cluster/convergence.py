@@ -6,10 +6,10 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.runtime.interface import SandboxState
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.runtime.interface import SandboxState
 from tests.sim.cluster.facts import (
     app,
     has_labels,

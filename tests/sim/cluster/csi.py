@@ -14,14 +14,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.client import Client
-from control_plane.controllers.volumes import attachments
-from node.agent.errors import VolumeError
-from node.agent.plugins.storage import StorageDrivers
-from node.agent.volumes import csi
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.controllers.volumes import attachments
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.plugins.storage import StorageDrivers
+from balsa_node.agent.volumes import csi
 from tests.sim.cluster.facts import Facts, is_terminal, node_of
 from tests.sim.cluster.history import Change
 from tests.sim.cluster.process import USER, now

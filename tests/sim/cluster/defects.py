@@ -10,34 +10,34 @@ import textwrap
 from collections.abc import Callable
 from typing import NamedTuple
 
-from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
-from control_plane.apiserver.crd import controller as crd_controller
-from control_plane.apiserver.crd import follower
-from control_plane.apiserver.handlers import create, watch
-from control_plane.apiserver.storage.objects import Objects
-from control_plane.apiserver.subresources import eviction
-from control_plane.apiserver.watch_cache.feed import Feed
-from control_plane.apiserver.watch_cache.freshness import Freshness
-from control_plane.apiserver.watch_cache.replay import Replay
-from control_plane.client.events import EventRecorder
-from control_plane.client.fence import FencedTransport
-from control_plane.client.informer import Informer
-from control_plane.client.leader_election import LeaderElector
-from control_plane.cloud.local.disk_driver import DiskDriver
-from control_plane.cloud.volumes.keeper import DriverKeeper
-from control_plane.cloud.volumes.provisioner import VolumeController
-from control_plane.controllers.deployment import rolling
-from control_plane.controllers.expectations import Expectations
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
-from control_plane.controllers.job import counting
-from control_plane.controllers.pod_control import PodControl
-from control_plane.controllers.statefulset import plan as stateful_plan
-from control_plane.controllers.volumes.protection import ClaimProtectionController
-from control_plane.scheduler.cache import Cache
-from node.agent import pod_state
-from node.agent.manager import PodManager
-from node.agent.volumes import single_pod
-from store.raft.read_index import Reads
+from balsa_control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
+from balsa_control_plane.apiserver.crd import controller as crd_controller
+from balsa_control_plane.apiserver.crd import follower
+from balsa_control_plane.apiserver.handlers import create, watch
+from balsa_control_plane.apiserver.storage.objects import Objects
+from balsa_control_plane.apiserver.subresources import eviction
+from balsa_control_plane.apiserver.watch_cache.feed import Feed
+from balsa_control_plane.apiserver.watch_cache.freshness import Freshness
+from balsa_control_plane.apiserver.watch_cache.replay import Replay
+from balsa_control_plane.client.events import EventRecorder
+from balsa_control_plane.client.fence import FencedTransport
+from balsa_control_plane.client.informer import Informer
+from balsa_control_plane.client.leader_election import LeaderElector
+from balsa_control_plane.cloud.local.disk_driver import DiskDriver
+from balsa_control_plane.cloud.volumes.keeper import DriverKeeper
+from balsa_control_plane.cloud.volumes.provisioner import VolumeController
+from balsa_control_plane.controllers.deployment import rolling
+from balsa_control_plane.controllers.expectations import Expectations
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.controllers.job import counting
+from balsa_control_plane.controllers.pod_control import PodControl
+from balsa_control_plane.controllers.statefulset import plan as stateful_plan
+from balsa_control_plane.controllers.volumes.protection import ClaimProtectionController
+from balsa_control_plane.scheduler.cache import Cache
+from balsa_node.agent import pod_state
+from balsa_node.agent.manager import PodManager
+from balsa_node.agent.volumes import single_pod
+from balsa_store.raft.core.read_index import Reads
 from tests.chaos import defects as of_store
 
 

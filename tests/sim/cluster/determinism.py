@@ -13,7 +13,14 @@ import time
 
 from tests.sim.cluster import process
 
-_PACKAGES = ("component_base", "store", "control_plane", "node", "cluster")
+_PACKAGES = (
+    "balsa_base",
+    "balsa_store",
+    "balsa_control_plane",
+    "balsa_node",
+    "balsa_launcher",
+    "balsa_tools",
+)
 _entropy = random.Random(0)
 _ordinals: dict[int, tuple[int, object]] = {}
 

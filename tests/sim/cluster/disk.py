@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable
 from pathlib import Path
 
-from component_base.program import durability
-from store.raft.disk import File
+from balsa_base.program import durability
+from balsa_store.raft.storage.disk import File
 from tests.sim.store.disk import PowerLoss, SimDisk
 
 ANYTHING, SEGMENT, SNAPSHOT, REMOVAL = MOMENTS = ("anything", "segment", "snapshot", "removal")

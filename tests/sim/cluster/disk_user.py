@@ -6,9 +6,9 @@ import asyncio
 import random
 from collections.abc import Awaitable, Iterator
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.csi import DISK_LABEL, DISKS, DRIVER, EXCLUSIVE, Driver
 from tests.sim.cluster.facts import Facts, is_terminal, node_of, phase

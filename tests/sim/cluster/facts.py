@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.controllers.volumes.attachments import OUT_OF_SERVICE_TAINT
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.volumes.attachments import OUT_OF_SERVICE_TAINT
 from tests.sim.cluster.history import Change, History
 from tests.sim.cluster.journal import Journal
 from tests.sim.cluster.process import EPOCH_S, now

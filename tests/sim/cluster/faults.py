@@ -11,12 +11,12 @@ from functools import partial
 
 import orjson
 
-from control_plane.api import meta
-from control_plane.client import gvr
-from control_plane.client.errors import ConnectionFailed
-from control_plane.client.transport import HttpTransport
-from store.client.errors import StoreError
-from store.raft.interface import Role
+from balsa_control_plane.api import meta
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.errors import ConnectionFailed
+from balsa_control_plane.client.transport import HttpTransport
+from balsa_store.client.errors import StoreError
+from balsa_store.raft.interface import Role
 from tests.sim.cluster import disk, insight, programs
 from tests.sim.cluster.cluster import FOR_GOOD_S, Cluster
 from tests.sim.cluster.facts import Write

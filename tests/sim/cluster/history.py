@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import orjson
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.apiserver.storage import keys
-from control_plane.client.gvr import GVR
-from store.mvcc.store import MvccStore
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.storage import keys
+from balsa_control_plane.client.gvr import GVR
+from balsa_store.mvcc.store import MvccStore
 from tests.sim.cluster.journal import Journal
 from tests.sim.cluster.process import now
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 
-from cluster.chaos.consistency.kubernetes_rules import KubernetesRules
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.runtime.interface import SandboxConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.runtime.interface import SandboxConfig
+from balsa_tools.chaos.consistency.kubernetes_rules import KubernetesRules
 from tests.sim.cluster.cluster import CLOCK_DRIFT
 from tests.sim.cluster.history import Change, History
 from tests.sim.cluster.nodes import Runtime

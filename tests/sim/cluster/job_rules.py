@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
 from tests.sim.cluster.caches import Caches
 from tests.sim.cluster.facts import Facts, Write, is_terminal, outcome, owner_uid, phase, status, title
 from tests.sim.cluster.history import Change

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
 from tests.sim.cluster.facts import is_terminal
 from tests.sim.cluster.history import Change, History
 from tests.sim.cluster.process import now

@@ -6,7 +6,7 @@ import os
 import random
 from pathlib import Path
 
-from component_base.program import durability
+from balsa_base.program import durability
 from tests.sim.cluster.process import now
 from tests.sim.cluster.programs import HOME, NODES
 

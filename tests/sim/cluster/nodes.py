@@ -8,20 +8,20 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from certs import tls
-from certs.kubeconfig import KubeConfig
-from component_base.program.process import Lifecycle
-from control_plane.client.client import Client
-from control_plane.cloud.local import instances
-from node.agent import machine, restart
-from node.agent.agent import Agent, Options
-from node.agent.eviction.manager import EvictionSettings
-from node.agent.node_object import Disk, Machine, Settings
-from node.agent.plugins.edits import Edits
-from node.agent.plugins.hub import Plugins
-from node.agent.plugins.registration import RegistrationServer
-from node.agent.volumes import local_path
-from node.runtime.interface import (
+from balsa_base.program.process import Lifecycle
+from balsa_certs import tls
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.cloud.local import instances
+from balsa_node.agent import machine, restart
+from balsa_node.agent.agent import Agent, Options
+from balsa_node.agent.eviction.manager import EvictionSettings
+from balsa_node.agent.node_object import Disk, Machine, Settings
+from balsa_node.agent.plugins.edits import Edits
+from balsa_node.agent.plugins.hub import Plugins
+from balsa_node.agent.plugins.registration import RegistrationServer
+from balsa_node.agent.volumes import local_path
+from balsa_node.runtime.interface import (
     ContainerState,
     ContainerStatus,
     ExecResult,

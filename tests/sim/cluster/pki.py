@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.x509.oid import NameOID
 
-from certs import serviceaccount
-from certs.kubeconfig import KubeConfig
+from balsa_certs import serviceaccount
+from balsa_certs.kubeconfig import KubeConfig
 
 _VALIDITY = datetime.datetime(2020, 1, 1), datetime.datetime(2120, 1, 1)
 _NAMES = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])

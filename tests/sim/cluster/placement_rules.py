@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.scheduler.cache import Cache
-from control_plane.scheduler.framework.pod_info import PodInfo
-from control_plane.scheduler.scheduler import Scheduler
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.scheduler.cache import Cache
+from balsa_control_plane.scheduler.framework.pod_info import PodInfo
+from balsa_control_plane.scheduler.scheduler import Scheduler
 from tests.sim.cluster import insight
 from tests.sim.cluster.caches import Caches, of_scheduler
 from tests.sim.cluster.facts import (

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.runtime.interface import SandboxState
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.runtime.interface import SandboxState
 from tests.sim.cluster.facts import (
     Facts,
     is_out_of_service,

@@ -10,17 +10,17 @@ from dataclasses import replace
 
 import orjson
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api import meta
-from control_plane.api.errors import StatusError, is_gone
-from control_plane.api.meta import Object
-from control_plane.apiserver.watch_cache import cache
-from control_plane.client import gvr
-from control_plane.client.client import Client
-from control_plane.client.gvr import GVR
-from control_plane.client.types import BOOKMARK
-from control_plane.client.watch import IDLE_TIMEOUT_S
-from store.client.errors import StoreError
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError, is_gone
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.watch_cache import cache
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import GVR
+from balsa_control_plane.client.types import BOOKMARK
+from balsa_control_plane.client.watch import IDLE_TIMEOUT_S
+from balsa_store.client.errors import StoreError
 from tests.sim.cluster import programs
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.history import Change, History, Selection, version

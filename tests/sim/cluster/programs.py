@@ -13,26 +13,27 @@ from types import SimpleNamespace
 
 from prometheus_client import REGISTRY
 
-from certs import tls
-from cluster.components import leased
-from cluster.supervisor import handover
-from component_base.program import overload
-from component_base.program.process import Lifecycle
-from component_base.transport import tls_layer
-from control_plane.apiserver import config as apiserver_config
-from control_plane.apiserver import main as apiserver
-from control_plane.apiserver.watch_cache import cache, feed
-from control_plane.client import informer
-from control_plane.client.events import EventRecorder
-from control_plane.cloud import main as cloud
-from control_plane.controllers import main as controller_manager
-from control_plane.controllers.job import backoff
-from control_plane.scheduler import main as scheduler
-from store.api import flags as store_flags
-from store.api import housekeeping
-from store.api import main as store
-from store.client import StoreClient
-from store.raft import engine, snapshot
+from balsa_base.program import overload
+from balsa_base.program.process import Lifecycle
+from balsa_base.transport import tls_layer
+from balsa_certs import tls
+from balsa_control_plane.apiserver import config as apiserver_config
+from balsa_control_plane.apiserver import main as apiserver
+from balsa_control_plane.apiserver.watch_cache import cache, feed
+from balsa_control_plane.client import informer
+from balsa_control_plane.client.events import EventRecorder
+from balsa_control_plane.cloud import main as cloud
+from balsa_control_plane.controllers import main as controller_manager
+from balsa_control_plane.controllers.job import backoff
+from balsa_control_plane.scheduler import main as scheduler
+from balsa_launcher.components import leased
+from balsa_launcher.supervisor import handover
+from balsa_store.client import StoreClient
+from balsa_store.member import flags as store_flags
+from balsa_store.member import housekeeping
+from balsa_store.member import main as store
+from balsa_store.raft import engine
+from balsa_store.raft.storage import snapshot
 from tests.control_plane.apiserver.preparation import server_flags
 from tests.sim.cluster.network import Socket
 

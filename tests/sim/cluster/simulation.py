@@ -10,7 +10,7 @@ from collections import Counter
 from itertools import chain
 from typing import NamedTuple
 
-from control_plane.client import gvr
+from balsa_control_plane.client import gvr
 from tests.sim.cluster import (
     convergence,
     determinism,

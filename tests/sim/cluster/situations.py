@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from control_plane.api import meta
-from control_plane.apiserver.storage.objects import Objects
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.feed import Feed
-from control_plane.apiserver.watch_cache.replay import Replay
-from control_plane.client.indexer import key_of
-from control_plane.client.informer import Informer
-from control_plane.controllers.deployment import rolling
-from control_plane.controllers.garbage_collector.loop import GarbageCollector
-from control_plane.controllers.job.loop import JobController
-from control_plane.scheduler.cache import Cache
-from control_plane.scheduler.queue import SchedulingQueue
-from node.agent.manager import PodManager
+from balsa_control_plane.api import meta
+from balsa_control_plane.apiserver.storage.objects import Objects
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.feed import Feed
+from balsa_control_plane.apiserver.watch_cache.replay import Replay
+from balsa_control_plane.client.indexer import key_of
+from balsa_control_plane.client.informer import Informer
+from balsa_control_plane.controllers.deployment import rolling
+from balsa_control_plane.controllers.garbage_collector.loop import GarbageCollector
+from balsa_control_plane.controllers.job.loop import JobController
+from balsa_control_plane.scheduler.cache import Cache
+from balsa_control_plane.scheduler.queue import SchedulingQueue
+from balsa_node.agent.manager import PodManager
 from tests.sim.cluster import insight
 from tests.sim.cluster.facts import app, owner_uid, phase
 from tests.sim.cluster.history import Change

@@ -8,11 +8,11 @@ from contextlib import suppress
 
 import orjson
 
-from cluster.chaos.consistency import situations, words
-from cluster.chaos.consistency.compacting import Compaction
-from cluster.chaos.consistency.recording import Options, Recording
-from cluster.chaos.consistency.verify import verify
-from store.client.errors import StoreError
+from balsa_store.client.errors import StoreError
+from balsa_tools.chaos.consistency import situations, words
+from balsa_tools.chaos.consistency.compacting import Compaction
+from balsa_tools.chaos.consistency.recording import Options, Recording
+from balsa_tools.chaos.consistency.verify import verify
 from tests.sim.cluster import plan, programs
 from tests.sim.cluster.plan import Step
 from tests.sim.cluster.programs import MEMBERS

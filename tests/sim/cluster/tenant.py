@@ -6,10 +6,10 @@ import asyncio
 import random
 from collections.abc import Awaitable, Iterator
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.gvr import GVR
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.gvr import GVR
 from tests.sim.cluster import webhooks
 from tests.sim.cluster.facts import Facts
 from tests.sim.cluster.user import User, attempt

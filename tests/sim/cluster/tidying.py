@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterator
 from contextlib import suppress
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
 from tests.sim.cluster.facts import Facts, app, node_of, owner_uid, toleration
 from tests.sim.cluster.programs import NODES
 from tests.sim.cluster.user import FAILURES, LIMITS, WORKLOADS, User

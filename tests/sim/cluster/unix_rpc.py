@@ -7,9 +7,9 @@ import itertools
 import time
 from pathlib import Path
 
-from control_plane.client.rpc import CallFailed, Connection, Fields, Messages
-from control_plane.cloud.csi import server
-from node.agent.plugins import watcher
+from balsa_control_plane.client.rpc import CallFailed, Connection, Fields, Messages
+from balsa_control_plane.cloud.csi import server
+from balsa_node.agent.plugins import watcher
 from tests.sim.cluster.process import now
 
 _DELAYS_S = (0.002, 0.002, 0.02, 0.2)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import orjson
 
-from store.api import snapshot_file
-from store.api.service import StoreService
-from store.client.errors import StoreError
-from store.mvcc.messages import RangeRequest
+from balsa_store.backup import snapshot_file
+from balsa_store.client.errors import StoreError
+from balsa_store.mvcc.messages import RangeRequest
+from balsa_store.service.service import StoreService
 from tests.sim.cluster import insight, programs
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.history import History

@@ -7,14 +7,14 @@ import random
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api import meta
-from control_plane.api.errors import StatusError, missing_is_fine
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.client import Client
-from control_plane.client.errors import ClientError
-from control_plane.client.gvr import GVR
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError, missing_is_fine
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.errors import ClientError
+from balsa_control_plane.client.gvr import GVR
 from tests.sim.cluster import workloads
 from tests.sim.cluster.facts import Facts, app, node_of, phase
 from tests.sim.cluster.journal import Journal

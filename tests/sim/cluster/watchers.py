@@ -14,15 +14,15 @@ from dataclasses import replace
 
 import orjson
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api import meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.watch_cache import cache
-from control_plane.client import gvr
-from control_plane.client.client import Client
-from control_plane.client.errors import ClientError
-from control_plane.client.gvr import GVR
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.watch_cache import cache
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.errors import ClientError
+from balsa_control_plane.client.gvr import GVR
 from tests.sim.cluster import programs
 from tests.sim.cluster.caches import Caches
 from tests.sim.cluster.cluster import Cluster

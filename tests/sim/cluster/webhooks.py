@@ -7,9 +7,9 @@ import random
 
 import orjson
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.webhooks.client import WebhookClient
-from control_plane.client.gvr import GVR
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.webhooks.client import WebhookClient
+from balsa_control_plane.client.gvr import GVR
 from tests.sim.cluster.workloads import named
 
 CONFIGURATIONS = GVR("admissionregistration.k8s.io", "v1", "validatingwebhookconfigurations", False)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import math
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
-from control_plane.client import gvr
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
 from tests.sim.cluster.facts import (
     Facts,
     Write,

@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator, Sequence
 
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.gvr import GVR
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.gvr import GVR
 
 GUARDED, GUARDED_REPLICAS, MIN_AVAILABLE = "guarded", 3, 2
 """A deployment with a disruption budget, which the user only evicts from."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
 
 CLAIM = "PersistentVolumeClaim"
 BY_INGRESS = 80  # in place of a node port

@@ -9,8 +9,8 @@ from urllib.parse import parse_qsl
 
 import orjson
 
-from control_plane.api import meta
-from control_plane.api.meta import Object
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.fakeapi.merging import merge
 from tests.control_plane.fakeapi.where import parse
 from tests.sim.edits.checks import CLAIM, RESOURCES, needs

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import yaml
 
-from cluster.application import helm
-from cluster.errors import ClusterError
-from control_plane.api import meta
-from control_plane.api.meta import Object
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_launcher.errors import ClusterError
+from balsa_tools.application import helm
 from tests.sim.edits import project
 from tests.sim.edits.model import Model, Name, Refused
 

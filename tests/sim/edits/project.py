@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from random import Random
 
-from component_base.encodings import yaml_text
+from balsa_base.encodings import yaml_text
 
 PLAIN, OVERLAY, CHART = HOMES = ("plain", "overlay", "chart")
 HISTORY = 2

@@ -12,21 +12,21 @@ from typing import NamedTuple
 
 import pytest
 
-from cluster import client
-from cluster.application import helm, inventory
-from cluster.client import ClusterClient
-from cluster.commands import application, start
-from cluster.commands.image import wanted
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.lifecycle import tools
-from cluster.lifecycle.changes import ChangeRequest
-from cluster.lifecycle.objects import Key, Objects
-from cluster.lifecycle.progress import Progress
-from cluster.state import spec_file
-from component_base.program import durability, overload
-from control_plane.api import meta
-from control_plane.api.meta import Object
+from balsa_base.program import durability, overload
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_launcher import client
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import tools
+from balsa_launcher.lifecycle.changes import ChangeRequest
+from balsa_launcher.lifecycle.objects import Key, Objects
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import spec_file
+from balsa_tools.application import helm, inventory
+from balsa_tools.commands import application, start
+from balsa_tools.commands.image import wanted
 from tests.sim.edits.checks import RESOURCES, Name, State, needs
 from tests.sim.edits.model import Model
 from tests.sim.edits.programs import Programs

@@ -8,12 +8,12 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cluster.lifecycle import settings_trial
-from cluster.lifecycle.settings_trial import Commit, Offer, Participant, State, Undo, Verdict
-from cluster.machines import plan, voters
-from cluster.machines.plan import Act, Facts, Plan, Refusal, Step
-from cluster.state.roster import Roster
-from control_plane.api.machines import Server
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.lifecycle import settings_trial
+from balsa_launcher.lifecycle.settings_trial import Commit, Offer, Participant, State, Undo, Verdict
+from balsa_launcher.machines import plan, voters
+from balsa_launcher.machines.plan import Act, Facts, Plan, Refusal, Step
+from balsa_launcher.state.roster import Roster
 from tests.sim.membership.world import KEYS, Machine, Store, Trial, Violation, World
 
 Steps = Iterator[Step | str]

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from cluster.lifecycle import settings_trial
-from cluster.machines import plan, voters
-from cluster.state.roster import Roster
+from balsa_launcher.lifecycle import settings_trial
+from balsa_launcher.machines import plan, voters
+from balsa_launcher.state.roster import Roster
 
 
 class Defect(NamedTuple):

@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 from itertools import combinations
 from random import Random
 
-from cluster.lifecycle import settings_trial
-from cluster.machines import plan
-from cluster.machines.plan import Act, Step
+from balsa_launcher.lifecycle import settings_trial
+from balsa_launcher.machines import plan
+from balsa_launcher.machines.plan import Act, Step
 from tests.sim.membership.commands import Command, Failed, Refused, Steps
 from tests.sim.membership.world import LOOK_S, Machine, Store, Violation, World
 

@@ -9,14 +9,14 @@ from random import Random
 
 from msgspec.structs import replace
 
-from cluster.cluster_spec import member_name
-from cluster.lifecycle import settings_trial
-from cluster.lifecycle.settings_trial import Fate
-from cluster.machines import plan, voters
-from cluster.machines.plan import Facts, Standing, Suspicion
-from cluster.state.roster import Roster
-from control_plane.api.machines import Server
-from store.client import MemberInfo
+from balsa_control_plane.api.machines import Server
+from balsa_launcher.cluster_spec import member_name
+from balsa_launcher.lifecycle import settings_trial
+from balsa_launcher.lifecycle.settings_trial import Fate
+from balsa_launcher.machines import plan, voters
+from balsa_launcher.machines.plan import Facts, Standing, Suspicion
+from balsa_launcher.state.roster import Roster
+from balsa_store.client import MemberInfo
 
 LOOK_S = 5.0
 MACHINES = 6

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from store.client import (
+from balsa_store.client import (
     Compacted,
     Compare,
     Op,
@@ -26,7 +26,7 @@ from store.client import (
     Unavailable,
     prefix_end,
 )
-from store.mvcc.messages import Record
+from balsa_store.mvcc.messages import Record
 from tests.sim.store.hop import Hop
 from tests.sim.store.invariants import Violation
 

@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from component_base.program import overload
-from component_base.transport import tls_layer
-from store.api import lease_calls, named_writes, sessions
-from store.client import endpoints, failover
+from balsa_base.program import overload
+from balsa_base.transport import tls_layer
+from balsa_store.api import named_writes
+from balsa_store.client import endpoints, failover
+from balsa_store.service import lease_calls
+from balsa_store.state import sessions
 from tests.sim.store.api_clients import ApiClient, Write, check_exactly_once
 from tests.sim.store.event_loop import WorldLoop
 from tests.sim.store.hop import Hop

@@ -1,4 +1,4 @@
-"""Clients: what they ask, how they retry (as `store/client` does), and what they saw.
+"""Clients: what they ask, how they retry (as `store/balsa_store/client` does), and what they saw.
 
 A request that certainly was not applied (no connection, "no leader") is asked of the next member; a write
 whose answer is lost is not repeated, and stands in the history without one; a read is. Each client asks one
@@ -11,10 +11,8 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-from cluster.chaos.linearizability import Compare, Do, Operation
-from store.api import commands as c
-from store.mvcc.errors import RequestError
-from store.mvcc.messages import (
+from balsa_store.mvcc.errors import RequestError
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     DeleteRangeRequest,
     PutRequest,
@@ -22,10 +20,12 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.messages import (
+from balsa_store.mvcc.messages import (
     Compare as StoreCompare,
 )
-from store.raft.interface import NotLeader, ProposalDropped
+from balsa_store.raft.interface import NotLeader, ProposalDropped
+from balsa_store.state import commands as c
+from balsa_tools.chaos.linearizability import Compare, Do, Operation
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import SimMember
 from tests.support.operation_chooser import OperationChooser

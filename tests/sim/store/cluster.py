@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 
-from store.data_version import LATEST_VERSION, SESSIONS_VERSION
-from store.raft import Join, Limits, Member
+from balsa_store.data_version import LATEST_VERSION, SESSIONS_VERSION
+from balsa_store.raft import Join, Limits, Member
 from tests.sim.store.disk import SimDisk
 from tests.sim.store.invariants import Invariants
 from tests.sim.store.member import SimMember, url

@@ -13,7 +13,7 @@ import os
 import random
 from pathlib import Path
 
-from store.raft.disk import BOOT_ID_BYTES, File, Reader
+from balsa_store.raft.storage.disk import BOOT_ID_BYTES, File, Reader
 
 SECTOR_BYTES = 64
 """Small, so that small batches tear too."""

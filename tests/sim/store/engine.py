@@ -6,8 +6,8 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from store.data_version import PROTOCOL_VERSION
-from store.raft.interface import RaftStatus, Stopped
+from balsa_store.data_version import PROTOCOL_VERSION
+from balsa_store.raft.interface import RaftStatus, Stopped
 
 if TYPE_CHECKING:
     from tests.sim.store.member import SimMember

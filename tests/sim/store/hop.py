@@ -16,17 +16,17 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from store.api import commands as c
-from store.api import named_writes
-from store.api.auth import TokenKeeper
-from store.api.calls import Calls
-from store.api.channel import ChannelConnection
-from store.api.http1 import Response, Server
-from store.api.http1_parser import Request
-from store.api.json_gateway import JsonGateway
-from store.api.json_streams import JsonStreams
-from store.api.service import StoreService
-from store.client import channel_frames
+from balsa_store.api import named_writes
+from balsa_store.api.calls import Calls
+from balsa_store.api.channel.connection import ChannelConnection
+from balsa_store.api.gateway.json_gateway import JsonGateway
+from balsa_store.api.gateway.json_streams import JsonStreams
+from balsa_store.api.http.http1 import Response, Server
+from balsa_store.api.http.http1_parser import Request
+from balsa_store.client import channel_frames
+from balsa_store.service.auth import TokenKeeper
+from balsa_store.service.service import StoreService
+from balsa_store.state import commands as c
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.engine import SimEngine
 from tests.sim.store.event_loop import WorldLoop
@@ -84,7 +84,7 @@ class Hop:
 
 
 class _Front:
-    """What `store.api.main` builds around the engine, for one life of a member."""
+    """What `balsa_store.member.main` builds around the engine, for one life of a member."""
 
     def __init__(self, hop: Hop, member: SimMember) -> None:
         self._hop, self._member, self._engine = hop, member, SimEngine(member, hop.loop)

@@ -23,12 +23,12 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
-from store.mvcc.messages import Record
-from store.mvcc.slices import finished
-from store.raft.codec import Message
-from store.raft.entry import Kind, unpack_change, unpack_commands
-from store.raft.membership import Operation
-from store.raft.watermark import NOWHERE, Position
+from balsa_store.mvcc.messages import Record
+from balsa_store.mvcc.slices import finished
+from balsa_store.raft.codec import Message
+from balsa_store.raft.membership import Operation
+from balsa_store.raft.storage.entry import Kind, unpack_change, unpack_commands
+from balsa_store.raft.storage.watermark import NOWHERE, Position
 
 if TYPE_CHECKING:
     from tests.sim.store.member import SimMember

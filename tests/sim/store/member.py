@@ -17,19 +17,19 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from store.api import commands as c
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.mvcc.errors import RequestError
-from store.raft import DiskFailed, Join, RaftConfig, Removed, StorageError, member_id
-from store.raft.codec import Message
-from store.raft.engine import PARTING_S
-from store.raft.greeting import Verdict
-from store.raft.interface import NotLeader, ProposalDropped, RaftError, Stopped
-from store.raft.membership import Change, Membership, Operation
-from store.raft.replica import Replica
-from store.raft.snapshot import SnapshotMeta, SnapshotWriter
-from store.raft.storage import open_storage
+from balsa_store.mvcc.errors import RequestError
+from balsa_store.raft import DiskFailed, Join, RaftConfig, Removed, StorageError, member_id
+from balsa_store.raft.codec import Message
+from balsa_store.raft.core.replica import Replica
+from balsa_store.raft.engine import PARTING_S
+from balsa_store.raft.interface import NotLeader, ProposalDropped, RaftError, Stopped
+from balsa_store.raft.membership import Change, Membership, Operation
+from balsa_store.raft.network.greeting import Verdict
+from balsa_store.raft.storage.directory import open_storage
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotWriter
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.sim.store.disk import PowerLoss, SimDisk
 from tests.sim.store.engine import SimEngine
 from tests.sim.store.event_loop import MemberLoop

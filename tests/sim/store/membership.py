@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from store.raft.membership import Change, Member, Membership, Operation
+from balsa_store.raft.membership import Change, Member, Membership, Operation
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import REQUEST_TIMEOUT_S, SimMember
 

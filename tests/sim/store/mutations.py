@@ -22,34 +22,36 @@ from msgspec.structs import replace
 
 import tests.sim.store.disk as sim_disk
 import tests.sim.store.member as sim_member
-from store.api import commands as c
-from store.api import named_writes, version_switch
-from store.api.leases import LeaseKeeper
-from store.api.sessions import SessionTable
-from store.client import failover
-from store.client.errors import OutcomeUnknown, SessionExpired
-from store.client.fence import Fence
-from store.client.session import Session
-from store.data_version import LATEST_VERSION, LEASE_STAMPS
-from store.lease.table import LeaseTable
-from store.raft import adapter, applier, pending_changes, safety, watermark
-from store.raft.adapter import Core
-from store.raft.applier import Applier
-from store.raft.election import Candidacy
-from store.raft.greeting import Greeter, Verdict
-from store.raft.install import Installer
-from store.raft.interface import RaftError
-from store.raft.log import RESTORED_INDEX, RaftLog
-from store.raft.proposals import Proposals
-from store.raft.read_index import Reads, Rounds
-from store.raft.record import Kind, Record, pack_batch, pack_header
-from store.raft.repair.repairer import Repairer
-from store.raft.replica import Replica
-from store.raft.replication import Replication
-from store.raft.requests import Requests
-from store.raft.snapshot import SnapshotStore
-from store.raft.wal import Wal
-from store.watch.hub import WatchHub
+from balsa_store.api import named_writes
+from balsa_store.client import failover
+from balsa_store.client.errors import OutcomeUnknown, SessionExpired
+from balsa_store.client.fence import Fence
+from balsa_store.client.session import Session
+from balsa_store.data_version import LATEST_VERSION, LEASE_STAMPS
+from balsa_store.lease.table import LeaseTable
+from balsa_store.raft.core import adapter, applier, pending_changes, safety
+from balsa_store.raft.core.adapter import Core
+from balsa_store.raft.core.applier import Applier
+from balsa_store.raft.core.election import Candidacy
+from balsa_store.raft.core.install import Installer
+from balsa_store.raft.core.proposals import Proposals
+from balsa_store.raft.core.read_index import Reads, Rounds
+from balsa_store.raft.core.replica import Replica
+from balsa_store.raft.core.replication import Replication
+from balsa_store.raft.core.requests import Requests
+from balsa_store.raft.interface import RaftError
+from balsa_store.raft.network.greeting import Greeter, Verdict
+from balsa_store.raft.repair.repairer import Repairer
+from balsa_store.raft.storage import watermark
+from balsa_store.raft.storage.log import RESTORED_INDEX, RaftLog
+from balsa_store.raft.storage.record import Kind, Record, pack_batch, pack_header
+from balsa_store.raft.storage.snapshot import SnapshotStore
+from balsa_store.raft.storage.wal import Wal
+from balsa_store.state import commands as c
+from balsa_store.state import version_switch
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.sessions import SessionTable
+from balsa_store.watch.hub import WatchHub
 
 TABLE: dict[str, list[tuple[Any, str, Callable[[Any], Any]]]] = {}
 """Name → where, attribute, and what makes the defective one of the right one; several, where defences overlap."""

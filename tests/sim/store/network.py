@@ -17,8 +17,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from store.raft.codec import LENGTH, Message, decode, encode
-from store.raft.greeting import Verdict
+from balsa_store.raft.codec import LENGTH, Message, decode, encode
+from balsa_store.raft.network.greeting import Verdict
 from tests.sim.store.world import World
 
 if TYPE_CHECKING:

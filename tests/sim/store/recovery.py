@@ -12,19 +12,19 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.mvcc.messages import PutRequest
-from store.raft.codec import LENGTH, Message, decode, encode
-from store.raft.errors import Corrupted
-from store.raft.log import RESTORED_INDEX, RESTORED_TERM
-from store.raft.membership import Membership
-from store.raft.record import FRAME_BYTES, HEADER_BYTES, Kind
-from store.raft.repair import answers
-from store.raft.repair.repairer import Repairer
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import open_storage
-from store.raft.wal import segment_numbers, segment_path
+from balsa_store.mvcc.messages import PutRequest
+from balsa_store.raft.codec import LENGTH, Message, decode, encode
+from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.repair import answers
+from balsa_store.raft.repair.repairer import Repairer
+from balsa_store.raft.storage.directory import open_storage
+from balsa_store.raft.storage.log import RESTORED_INDEX, RESTORED_TERM
+from balsa_store.raft.storage.record import FRAME_BYTES, HEADER_BYTES, Kind
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
+from balsa_store.raft.storage.wal import segment_numbers, segment_path
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.sim.store.cluster import LIMITS, Cluster
 from tests.sim.store.disk import PowerLoss, SimDisk
 from tests.sim.store.faults import Faults

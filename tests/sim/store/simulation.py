@@ -11,8 +11,8 @@ import traceback
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from cluster.chaos.linearizability import Operation, check
-from store.watch.stream import Spec
+from balsa_store.watch.stream import Spec
+from balsa_tools.chaos.linearizability import Operation, check
 from tests.sim.store.clients import KEYS, Compactor, Locker, Worker
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.faults import Faults

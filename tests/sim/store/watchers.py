@@ -6,9 +6,9 @@ watch that was told that its history is compacted may skip, and then begins anew
 
 from __future__ import annotations
 
-from store.mvcc.messages import Record
-from store.mvcc.query import in_range
-from store.watch.stream import Spec, WatchResponse, WatchStream
+from balsa_store.mvcc.messages import Record
+from balsa_store.mvcc.query import in_range
+from balsa_store.watch.stream import Spec, WatchResponse, WatchStream
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import SimMember
 

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.service import StoreService
-from store.data_version import LATEST_VERSION
-from store.raft.interface import Member, NotLeader, RaftError, RaftStatus, Role, StateMachine
+from balsa_store.data_version import LATEST_VERSION
+from balsa_store.raft.interface import Member, NotLeader, RaftError, RaftStatus, Role, StateMachine
+from balsa_store.service.service import StoreService
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 
 MEMBER_ID = 1
 

@@ -21,8 +21,8 @@ import orjson
 import pytest
 import pytest_asyncio
 
-from component_base.transport.http_connection import Connection
-from store.client.endpoints import Endpoint
+from balsa_base.transport.http_connection import Connection
+from balsa_store.client.endpoints import Endpoint
 from tests.store.members import running_cluster
 
 from ..conftest import TlsFiles, needs_etcd, real_etcd

@@ -6,11 +6,12 @@ from contextlib import suppress
 
 import pytest
 
-from store.api import commands, config_file
-from store.auth import messages as m
-from store.auth.passwords import hash_password
-from store.client import PermissionDenied, StoreError
-from store.client.login import Login
+from balsa_store.auth import messages as m
+from balsa_store.auth.passwords import hash_password
+from balsa_store.client import PermissionDenied, StoreError
+from balsa_store.client.login import Login
+from balsa_store.member import config_file
+from balsa_store.state import commands
 from tests.store.members import running_cluster
 from tests.support.waiting import eventually
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from component_base.transport.http_connection import Connection, LineStream, Response
-from store.client import NoSpace, StoreClient, StoreError, Unavailable
-from store.client.endpoints import Endpoint
+from balsa_base.transport.http_connection import Connection, LineStream, Response
+from balsa_store.client import NoSpace, StoreClient, StoreError, Unavailable
+from balsa_store.client.endpoints import Endpoint
 from tests.store.members import Cluster, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.support.waiting import eventually
@@ -336,7 +336,7 @@ async def test_a_request_behind_a_stream_is_answered_after_it(cluster: Cluster, 
 
 
 async def test_a_watch_gets_a_revision_that_exceeds_its_message_limit(cluster: Cluster, monkeypatch) -> None:
-    monkeypatch.setattr("component_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 2_000_000)
+    monkeypatch.setattr("balsa_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 2_000_000)
     keys = [b"a", b"b", b"c"]
     async with cluster.client() as client:
         for key in keys:

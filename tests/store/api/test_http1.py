@@ -8,8 +8,8 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given
 
-from component_base.transport.http_syntax import BadMessage
-from store.api.http1_parser import Body, EndOfBody, Event, Request, RequestParser
+from balsa_base.transport.http_syntax import BadMessage
+from balsa_store.api.http.http1_parser import Body, EndOfBody, Event, Request, RequestParser
 
 STREAMS = frozenset({b"/stream"})
 

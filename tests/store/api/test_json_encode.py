@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from store.api import json_encode
-from store.mvcc import messages as kv
-from store.raft.interface import Member
+from balsa_store.api.gateway import json_encode
+from balsa_store.mvcc import messages as kv
+from balsa_store.raft.interface import Member
 
 HEADER = b'{"revision":"9"}'
 RECORD = kv.Record(key=b"k", value=b"v", create_revision=2, mod_revision=3, version=1, lease=4)

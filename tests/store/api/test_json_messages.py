@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from store.api.json_messages import MessageSplitter
+from balsa_store.api.gateway.json_messages import MessageSplitter
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from store.api import messages as m
-from store.api.errors import BadRequest
-from store.api.json_names import decode
-from store.mvcc.messages import Compare, PutRequest, RangeRequest, Request, TxnRequest
+from balsa_store.api.gateway.json_names import decode
+from balsa_store.errors import BadRequest
+from balsa_store.mvcc.messages import Compare, PutRequest, RangeRequest, Request, TxnRequest
+from balsa_store.service import messages as m
 
 ACCEPTED: dict[str, tuple[type[Request], bytes, Request]] = {
     "nothing": (RangeRequest, b"", RangeRequest()),

@@ -10,20 +10,24 @@ from functools import partial
 import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
-from store.api import commands as c
-from store.api import http1, json_encode, json_streams, long_answers, snapshot_file, watch_session
-from store.api.grpc import responses
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.service import StoreService
-from store.client import channel_codec, channel_frames
-from store.client.types import PutOp
-from store.mvcc import messages as kv
-from store.mvcc import slices
-from store.mvcc.errors import KeyNotFound
-from store.mvcc.slices import finished
-from store.watch import hub
-from store.watch.stream import Spec
+from balsa_store.api import long_answers
+from balsa_store.api.gateway import json_encode, json_streams
+from balsa_store.api.grpc import responses
+from balsa_store.api.http import http1
+from balsa_store.backup import snapshot_file
+from balsa_store.client import channel_codec, channel_frames
+from balsa_store.client.types import PutOp
+from balsa_store.mvcc import messages as kv
+from balsa_store.mvcc import slices
+from balsa_store.mvcc.errors import KeyNotFound
+from balsa_store.mvcc.slices import finished
+from balsa_store.service import watch_session
+from balsa_store.service.service import StoreService
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
+from balsa_store.watch import hub
+from balsa_store.watch.stream import Spec
 from tests.store.api.doubles import InstantEngine
 from tests.store.api.grpc.peer import Peer, framed
 from tests.store.api.test_gateway import ask, b, connect, message, next_result
@@ -205,7 +209,7 @@ async def test_long_answers_and_batches_reach_clients(in_process, tmp_path, tls,
     monkeypatch.setattr(watch_session, "WRITE_BYTES", 100)
     monkeypatch.setattr(http1, "_WRITE_BYTES", 200)
     monkeypatch.setattr(json_streams, "_WHOLE_LINE_BYTES", 200)
-    monkeypatch.setattr("component_base.transport.frames._PIECES_AT_ONCE", 2)
+    monkeypatch.setattr("balsa_base.transport.frames._PIECES_AT_ONCE", 2)
     span = {"key": b("k"), "range_end": b("l")}
     async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
         await client.txn([], [PutOp(key, b"v") for key in KEYS], [])

@@ -10,21 +10,22 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from component_base.transport import http2_frames as f
-from store.api import json_gateway, json_streams, lease_calls
-from store.api.auth import TokenKeeper
-from store.api.calls import Calls
-from store.api.errors import BadRequest, TooManyLeases, TooManyRequests
-from store.api.grpc import watch as grpc_watch
-from store.api.http1 import Response, Server, Stream
-from store.api.http1_parser import Request as HttpRequest
-from store.api.json_gateway import JsonGateway
-from store.api.json_streams import JsonStreams, Messages
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.service import StoreService
-from store.watch import hub as watch_hub
-from store.watch.stream import Spec
+from balsa_base.transport import http2_frames as f
+from balsa_store.api.calls import Calls
+from balsa_store.api.gateway import json_gateway, json_streams
+from balsa_store.api.gateway.json_gateway import JsonGateway
+from balsa_store.api.gateway.json_streams import JsonStreams, Messages
+from balsa_store.api.grpc import watch as grpc_watch
+from balsa_store.api.http.http1 import Response, Server, Stream
+from balsa_store.api.http.http1_parser import Request as HttpRequest
+from balsa_store.errors import BadRequest, TooManyLeases, TooManyRequests
+from balsa_store.service import lease_calls
+from balsa_store.service.auth import TokenKeeper
+from balsa_store.service.service import StoreService
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
+from balsa_store.watch import hub as watch_hub
+from balsa_store.watch.stream import Spec
 from tests.support.waiting import eventually
 
 from ..conftest import TlsFiles, balsa_cluster

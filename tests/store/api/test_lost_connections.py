@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import orjson
 import pytest
 
-from store.api.grpc.listener import ProtocolSelector
-from store.api.http1 import Server
+from balsa_store.api.grpc.listener import ProtocolSelector
+from balsa_store.api.http.http1 import Server
 from tests.store.members import running_cluster
 from tests.support.waiting import eventually
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from store.client import StoreClient
+from balsa_store.client import StoreClient
 from tests.store.api.grpc.peer import Peer
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles

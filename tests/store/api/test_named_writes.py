@@ -9,18 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from store.api import commands as c
-from store.api import named_writes, sessions
-from store.api.calls import Calls
-from store.api.errors import BadRequest, SessionExpired, Unimplemented
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.service import StoreService
-from store.client import Compare, Op
-from store.client import channel_codec as codec
-from store.data_version import PROTOCOL_VERSION, SESSIONS_VERSION
-from store.mvcc.messages import CompactionRequest
-from store.raft.interface import ReadTimeout, Role
+from balsa_store.api import named_writes
+from balsa_store.api.calls import Calls
+from balsa_store.client import Compare, Op
+from balsa_store.client import channel_codec as codec
+from balsa_store.data_version import PROTOCOL_VERSION, SESSIONS_VERSION
+from balsa_store.errors import BadRequest, SessionExpired, Unimplemented
+from balsa_store.mvcc.messages import CompactionRequest
+from balsa_store.raft.interface import ReadTimeout, Role
+from balsa_store.service.service import StoreService
+from balsa_store.state import commands as c
+from balsa_store.state import sessions
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.support.waiting import eventually
 
 from .doubles import InstantEngine

@@ -5,9 +5,9 @@ from __future__ import annotations
 import hpack
 import pytest
 
-from component_base.transport.hpack_decoder import BadBlock, HpackDecoder
-from component_base.transport.http_syntax import BadMessage
-from store.api.http1_parser import RequestParser
+from balsa_base.transport.hpack_decoder import BadBlock, HpackDecoder
+from balsa_base.transport.http_syntax import BadMessage
+from balsa_store.api.http.http1_parser import RequestParser
 from tests.support.tables import outcome
 
 KIB_32, MIB_4 = 32 * 1024, 4 * 1024 * 1024

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from store.api import commands as c
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.mvcc.messages import CompactionRequest, PutRequest
+from balsa_store.mvcc.messages import CompactionRequest, PutRequest
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 
 RECORDED = Path(__file__).with_name("recorded") / "version-4.json"
 COMMANDS = [

@@ -6,14 +6,21 @@ import bcrypt
 import msgspec
 import pytest
 
-from store.auth import authorize, passwords, tokens
-from store.auth import errors as e
-from store.auth import messages as m
-from store.auth.messages import Permission
-from store.auth.ranges import covers, key_range, merge
-from store.auth.table import AuthTable
-from store.auth.tokens import TokenTable, digest
-from store.mvcc.messages import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from balsa_store.auth import authorize, passwords, tokens
+from balsa_store.auth import errors as e
+from balsa_store.auth import messages as m
+from balsa_store.auth.messages import Permission
+from balsa_store.auth.ranges import covers, key_range, merge
+from balsa_store.auth.table import AuthTable
+from balsa_store.auth.tokens import TokenTable, digest
+from balsa_store.mvcc.messages import (
+    Compare,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    RequestOp,
+    TxnRequest,
+)
 from tests.store.auth.test_table import table
 from tests.support.tables import parsed
 

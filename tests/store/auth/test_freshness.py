@@ -4,21 +4,21 @@ import asyncio
 
 import pytest
 
-from store.api import commands as c
-from store.api import messages as m
-from store.api.auth import Token, TokenKeeper
-from store.api.errors import NotLeader
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.methods import METHODS
-from store.api.service import StoreService
-from store.api.watch_session import WatchSession
-from store.auth import errors as e
-from store.auth import messages as auth
-from store.auth import passwords
-from store.auth.tokens import digest
-from store.mvcc.messages import CompactionRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
-from store.raft import ReadTimeout
+from balsa_store.auth import errors as e
+from balsa_store.auth import messages as auth
+from balsa_store.auth import passwords
+from balsa_store.auth.tokens import digest
+from balsa_store.errors import NotLeader
+from balsa_store.mvcc.messages import CompactionRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from balsa_store.raft import ReadTimeout
+from balsa_store.service import messages as m
+from balsa_store.service.auth import Token, TokenKeeper
+from balsa_store.service.methods import METHODS
+from balsa_store.service.service import StoreService
+from balsa_store.service.watch_session import WatchSession
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

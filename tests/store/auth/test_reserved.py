@@ -2,9 +2,16 @@
 
 import pytest
 
-from store.auth.errors import PermissionDenied
-from store.auth.reserved import ReservedKeys
-from store.mvcc.messages import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from balsa_store.auth.errors import PermissionDenied
+from balsa_store.auth.reserved import ReservedKeys
+from balsa_store.mvcc.messages import (
+    Compare,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    RequestOp,
+    TxnRequest,
+)
 
 RESERVED = ReservedKeys([b"/k/", b"m"])
 INSIDE, OUTSIDE = b"/k/x", b"app"

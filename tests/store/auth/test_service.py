@@ -7,27 +7,27 @@ from base64 import b64encode
 
 import pytest
 
-from component_base.program.process import FatalError
-from store.api import commands as c
-from store.api import credentials
-from store.api.auth import TokenKeeper
-from store.api.auth_messages import AUTH
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.auth import errors as e
-from store.auth import messages as m
-from store.auth.passwords import hash_password
-from store.auth.tokens import digest
-from store.mvcc.errors import RequestError
-from store.mvcc.messages import PutRequest
-from store.raft import ReadTimeout
-from tests.store.api.test_service import Fixture
+from balsa_base.program.process import FatalError
+from balsa_store.auth import errors as e
+from balsa_store.auth import messages as m
+from balsa_store.auth.passwords import hash_password
+from balsa_store.auth.tokens import digest
+from balsa_store.cli import credentials
+from balsa_store.mvcc.errors import RequestError
+from balsa_store.mvcc.messages import PutRequest
+from balsa_store.raft import ReadTimeout
+from balsa_store.service.auth import TokenKeeper
+from balsa_store.service.auth_messages import AUTH
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.store.auth.test_table import table
+from tests.store.service.test_service import Fixture
 
 
 @pytest.fixture
 def service(monkeypatch):
-    monkeypatch.setattr("store.auth.passwords.COST", 4)
+    monkeypatch.setattr("balsa_store.auth.passwords.COST", 4)
     return Fixture().service
 
 
@@ -172,7 +172,7 @@ async def test_a_malformed_hash_leaves_the_password_unchanged(service, root, mal
 
 
 async def test_other_calls_are_served_while_the_keys_of_all_leases_are_checked(root, monkeypatch):
-    monkeypatch.setattr("store.mvcc.slices.SLICE_KEYS", 1)
+    monkeypatch.setattr("balsa_store.mvcc.slices.SLICE_KEYS", 1)
     await root.lease_grant(1, 60)
     for number in range(50):
         await root.put(PutRequest(b"%d" % number, lease=1))

@@ -6,16 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from store.auth import authorize
-from store.auth import errors as e
-from store.auth import messages as m
-from store.auth.errors import AuthError
-from store.auth.messages import Permission
-from store.auth.passwords import hash_password, matches
-from store.auth.ranges import covers, key_range, merge
-from store.auth.table import AuthTable
-from store.auth.tokens import TOKEN_TTL_S, TokenTable, digest
-from store.mvcc.messages import Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from balsa_store.auth import authorize
+from balsa_store.auth import errors as e
+from balsa_store.auth import messages as m
+from balsa_store.auth.errors import AuthError
+from balsa_store.auth.messages import Permission
+from balsa_store.auth.passwords import hash_password, matches
+from balsa_store.auth.ranges import covers, key_range, merge
+from balsa_store.auth.table import AuthTable
+from balsa_store.auth.tokens import TOKEN_TTL_S, TokenTable, digest
+from balsa_store.mvcc.messages import Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 
 
 def table(*commands: m.AuthCommand, enabled: bool = True) -> AuthTable:

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from store.bbolt.pages import BUCKET_HEAD, LEAF, LEAF_ELEMENT, PAGE, PAGE_BYTES, BadFile, Meta
-from store.bbolt.reader import Reader
-from store.bbolt.writer import NODE_BYTES, Entry, Writer
+from balsa_store.bbolt.pages import BUCKET_HEAD, LEAF, LEAF_ELEMENT, PAGE, PAGE_BYTES, BadFile, Meta
+from balsa_store.bbolt.reader import Reader
+from balsa_store.bbolt.writer import NODE_BYTES, Entry, Writer
 
 Buckets = dict[bytes, list[Entry]]
 

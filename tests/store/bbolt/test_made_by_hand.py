@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from store.bbolt.pages import BadFile, Meta
-from store.bbolt.reader import Reader
-from store.bbolt.writer import NODE_BYTES, Writer
+from balsa_store.bbolt.pages import BadFile, Meta
+from balsa_store.bbolt.reader import Reader
+from balsa_store.bbolt.writer import NODE_BYTES, Writer
 from tests.support.tables import outcome
 
 SIZE = 512

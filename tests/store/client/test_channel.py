@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from component_base.transport.tls_layer import TlsLayer
-from store.client import Compare, InvalidArgument, Op, OutcomeUnknown, StoreError, channel_codec
-from store.client import channel_frames as frames
-from store.mvcc import messages as kv
+from balsa_base.transport.tls_layer import TlsLayer
+from balsa_store.client import Compare, InvalidArgument, Op, OutcomeUnknown, StoreError, channel_codec
+from balsa_store.client import channel_frames as frames
+from balsa_store.mvcc import messages as kv
 from tests.store.members import running_cluster
 from tests.support.waiting import eventually
 
@@ -61,7 +61,7 @@ async def outcomes(client):
 
 @pytest.mark.parametrize("prev_kv", [False, True])
 async def test_a_watch_in_frames_has_the_events_of_one_in_json(store, monkeypatch, prev_kv):
-    monkeypatch.setattr("store.mvcc.slices.SLICE_KEYS", 2)
+    monkeypatch.setattr("balsa_store.mvcc.slices.SLICE_KEYS", 2)
 
     async def watched(client):
         watch, events = client.watch(b"k", b"l", start_revision=1, prev_kv=prev_kv), []
@@ -75,7 +75,7 @@ async def test_a_watch_in_frames_has_the_events_of_one_in_json(store, monkeypatc
         await client.delete_range(b"k", b"l")
         content_type, in_frames = await watched(client)
         assert content_type == frames.WATCH_TYPE
-        monkeypatch.setattr("store.client.watch._ACCEPT_FRAMES", b"")
+        monkeypatch.setattr("balsa_store.client.watch._ACCEPT_FRAMES", b"")
         assert await watched(client) == ("application/json", in_frames)
 
 

@@ -4,18 +4,18 @@ import asyncio
 
 import pytest
 
-from store.api import channel as member_end
-from store.api import named_writes
-from store.api.calls import Calls
-from store.client import InvalidArgument, Op, OutcomeUnknown
-from store.client import channel as client_end
-from store.client import channel_codec as codec
-from store.client import channel_frames as frames
-from store.client.types import PutResponse
-from store.mvcc.errors import Code
-from store.mvcc.messages import PutRequest
-from tests.store.api.test_service import Fixture
+from balsa_store.api import named_writes
+from balsa_store.api.calls import Calls
+from balsa_store.api.channel import connection as member_end
+from balsa_store.client import InvalidArgument, Op, OutcomeUnknown
+from balsa_store.client import channel as client_end
+from balsa_store.client import channel_codec as codec
+from balsa_store.client import channel_frames as frames
+from balsa_store.client.types import PutResponse
+from balsa_store.mvcc.errors import Code
+from balsa_store.mvcc.messages import PutRequest
 from tests.store.auth.test_table import table
+from tests.store.service.test_service import Fixture
 from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -212,7 +212,7 @@ async def test_calls_beyond_the_bound_are_refused(member, monkeypatch):
 
 
 async def test_a_long_answer_arrives_whole(member, monkeypatch):
-    monkeypatch.setattr("store.api.long_answers.YIELD_RECORDS", 2)
+    monkeypatch.setattr("balsa_store.api.long_answers.YIELD_RECORDS", 2)
     keys = [b"%d" % number for number in range(5)]
     for key in keys:
         await member.service.put(PutRequest(key, key))

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from store.client import OutcomeUnknown, channel_codec
-from store.client import channel_frames as frames
-from store.client.channel import Channel
+from balsa_store.client import OutcomeUnknown, channel_codec
+from balsa_store.client import channel_frames as frames
+from balsa_store.client.channel import Channel
 from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

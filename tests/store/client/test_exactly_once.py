@@ -7,8 +7,8 @@ import signal
 
 import pytest
 
-from store.client import Compare, Op, OutcomeUnknown, StoreClient
-from store.client.channel_frames import MAX_CALL_BYTES
+from balsa_store.client import Compare, Op, OutcomeUnknown, StoreClient
+from balsa_store.client.channel_frames import MAX_CALL_BYTES
 from tests.support.waiting import eventually
 
 from ..conftest import balsa_cluster, needs_etcd, real_etcd

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from component_base.program import overload
-from store.client import (
+from balsa_base.program import overload
+from balsa_store.client import (
     Compacted,
     OutcomeUnknown,
     StoreClient,
@@ -19,9 +19,9 @@ from store.client import (
     failover,
     transport,
 )
-from store.client.client import REQUEST_TIMEOUT_S
-from store.client.errors import from_status
-from store.client.login import Login
+from balsa_store.client.client import REQUEST_TIMEOUT_S
+from balsa_store.client.errors import from_status
+from balsa_store.client.login import Login
 from tests.support.waiting import eventually, stretched
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]

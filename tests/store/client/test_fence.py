@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from store.client import OutcomeUnknown, StoreError, Unavailable
-from store.client import types as t
-from store.client.fence import Fence
+from balsa_store.client import OutcomeUnknown, StoreError, Unavailable
+from balsa_store.client import types as t
+from balsa_store.client.fence import Fence
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from store.client.errors import LeaseNotFound, Unavailable
-from store.client.lease import LeaseKeeper, now
+from balsa_store.client.errors import LeaseNotFound, Unavailable
+from balsa_store.client.lease import LeaseKeeper, now
 
 GONE, DOWN, SILENT = LeaseNotFound("gone"), Unavailable("down"), None
 

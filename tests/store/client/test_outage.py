@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from control_plane.apiserver.pipeline import status_error
-from store.client import OutcomeUnknown, StoreError, Unavailable
-from store.client.endpoints import Endpoints
-from store.client.errors import NoMajority, UnknownWithoutMajority
-from store.client.failover import Failover
-from store.client.outage import Outage
+from balsa_control_plane.apiserver.pipeline import status_error
+from balsa_store.client import OutcomeUnknown, StoreError, Unavailable
+from balsa_store.client.endpoints import Endpoints
+from balsa_store.client.errors import NoMajority, UnknownWithoutMajority
+from balsa_store.client.failover import Failover
+from balsa_store.client.outage import Outage
 from tests.support.virtual_time import block, now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

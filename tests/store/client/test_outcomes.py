@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from component_base.program import overload
-from store.client import (
+from balsa_base.program import overload
+from balsa_store.client import (
     InvalidArgument,
     NoSpace,
     OutcomeUnknown,
@@ -14,8 +14,8 @@ from store.client import (
     Unavailable,
     refusals,
 )
-from store.client.channel import Overdue
-from store.client.errors import Unanswered
+from balsa_store.client.channel import Overdue
+from balsa_store.client.errors import Unanswered
 from tests.store.client.test_timing import LOST, NO_LEADER, SILENT, Store, now_s
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from store.client.pages import FIRST_OBJECTS, MAX_OBJECTS, PAGE_BYTES, PageSize
+from balsa_store.client.pages import FIRST_OBJECTS, MAX_OBJECTS, PAGE_BYTES, PageSize
 
 SMALL, LARGE, HUGE = 500, 75_000, 1_500_000
 IN_TIME_BYTES = 16 * 1024 * 1024  # what a busy store sends before its client gives up

@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from store.client import StoreClient, Unavailable, pages
-from store.client.errors import Unanswered
+from balsa_store.client import StoreClient, Unavailable, pages
+from balsa_store.client.errors import Unanswered
 from tests.store.in_memory import MemoryStore
 
 

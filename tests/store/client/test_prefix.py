@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from control_plane.apiserver.storage import prefix
-from store.client.prefix import Renaming
-from store.client.types import (
+from balsa_control_plane.apiserver.storage import prefix
+from balsa_store.client.prefix import Renaming
+from balsa_store.client.types import (
     Compare,
     DeleteRangeResponse,
     Event,

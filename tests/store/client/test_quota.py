@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from store.client import StoreClient
-from store.client.transport import Transport
+from balsa_store.client import StoreClient
+from balsa_store.client.transport import Transport
 from tests.store.in_memory import status
 
 DOWN, ANSWERING = "http://127.0.0.1:1", "http://127.0.0.1:2"

@@ -10,9 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from store.client import InvalidArgument, LeaseNotFound, OutcomeUnknown, PermissionDenied, StoreClient, pages
-from store.client.errors import StoreError, TooManyRequests, Unavailable, from_reason
-from store.client.login import Login
+from balsa_store.client import (
+    InvalidArgument,
+    LeaseNotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    StoreClient,
+    pages,
+)
+from balsa_store.client.errors import StoreError, TooManyRequests, Unavailable, from_reason
+from balsa_store.client.login import Login
 from tests.store.client.test_failover import Member, answer, serving
 from tests.store.conftest import TlsFiles, needs_etcd, real_etcd
 from tests.support.waiting import stretched

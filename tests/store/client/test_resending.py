@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from component_base.program import overload
-from store.client import NoSpace, OutcomeUnknown, Unavailable
-from store.client.endpoints import Endpoints
-from store.client.errors import SessionExpired
-from store.client.failover import SILENCE_S, Failover
+from balsa_base.program import overload
+from balsa_store.client import NoSpace, OutcomeUnknown, Unavailable
+from balsa_store.client.endpoints import Endpoints
+from balsa_store.client.errors import SessionExpired
+from balsa_store.client.failover import SILENCE_S, Failover
 from tests.sim.store.event_loop import WorldLoop
 from tests.sim.store.world import World
 

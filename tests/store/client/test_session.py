@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from store.client import Op
-from store.client import channel_codec as codec
-from store.client.errors import (
+from balsa_store.client import Op
+from balsa_store.client import channel_codec as codec
+from balsa_store.client.errors import (
     Code,
     InvalidArgument,
     LeaseNotFound,
@@ -16,8 +16,8 @@ from store.client.errors import (
     StoreError,
     Unavailable,
 )
-from store.client.login import Login, Token
-from store.client.session import Session
+from balsa_store.client.login import Login, Token
+from balsa_store.client.session import Session
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from store.client import (
+from balsa_store.client import (
     Compacted,
     Compare,
     FutureRevision,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from store.client import StoreClient
+from balsa_store.client import StoreClient
 from tests.store.client.test_stores import *  # noqa: F403
 
 from ..conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd

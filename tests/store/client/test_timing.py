@@ -7,12 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from component_base.program import overload
-from store.client import OutcomeUnknown, Unavailable, failover
-from store.client import channel_frames as frames
-from store.client.channel import Channel, Overdue
-from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
-from store.client.errors import Unanswered
+from balsa_base.program import overload
+from balsa_store.client import OutcomeUnknown, Unavailable, failover
+from balsa_store.client import channel_frames as frames
+from balsa_store.client.channel import Channel, Overdue
+from balsa_store.client.endpoints import ConnectFailed, Endpoint, Endpoints
+from balsa_store.client.errors import Unanswered
 from tests.support.tables import awaited
 from tests.support.virtual_time import block
 

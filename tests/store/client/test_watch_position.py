@@ -12,8 +12,8 @@ from itertools import pairwise
 
 import pytest
 
-from store.client import StoreClient
-from store.client.types import WatchResponse
+from balsa_store.client import StoreClient
+from balsa_store.client.types import WatchResponse
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

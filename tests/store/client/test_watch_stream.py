@@ -15,13 +15,13 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from component_base.transport import frames
-from store.client import StoreClient
-from store.client.channel_frames import WATCH_TYPE
-from store.client.codec import b64
-from store.client.errors import Code, Compacted, InvalidArgument, PermissionDenied, StoreError
-from store.client.prefix import Renaming
-from store.client.watch import Watch
+from balsa_base.transport import frames
+from balsa_store.client import StoreClient
+from balsa_store.client.channel_frames import WATCH_TYPE
+from balsa_store.client.codec import b64
+from balsa_store.client.errors import Code, Compacted, InvalidArgument, PermissionDenied, StoreError
+from balsa_store.client.prefix import Renaming
+from balsa_store.client.watch import Watch
 from tests.store.client.test_watch_position import created, events, shown
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -359,7 +359,7 @@ TOO_LARGE = {"code": Code.RESOURCE_EXHAUSTED, "message": "grpc: received message
     "refusal", [line(error=TOO_LARGE), b"x" * 2000], ids=["for etcd's gateway", "for the client"]
 )
 async def test_a_response_that_is_too_large_is_requested_in_fragments(monkeypatch, refusal: bytes) -> None:
-    monkeypatch.setattr("component_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 1000)
+    monkeypatch.setattr("balsa_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 1000)
     async with watching(first := Member(), second := Member()):
         await asyncio.sleep(0.1)
         first.streams[0].write(refusal)
@@ -391,7 +391,7 @@ async def test_a_watch_that_needs_fragments_does_not_ask_for_frames() -> None:
 
 
 async def test_the_beginning_of_a_line_that_is_too_long_is_not_decoded(monkeypatch) -> None:
-    monkeypatch.setattr("component_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 1000)
+    monkeypatch.setattr("balsa_base.transport.http_connection.MAX_STREAM_LINE_BYTES", 1000)
     async with watching(first := Member(), Member()) as it:
         await asyncio.sleep(0.1)
         first.streams[0].write(line(result=events(8)).rstrip().ljust(2000))

@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
-from store.lease.clock import RETRY_S, LeaseClock
-from store.lease.table import MAX_TTL_S, Lease, LeaseTable
-from store.mvcc.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
+from balsa_store.lease.clock import RETRY_S, LeaseClock
+from balsa_store.lease.table import MAX_TTL_S, Lease, LeaseTable
+from balsa_store.mvcc.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 
 
 def test_grant_and_remove() -> None:

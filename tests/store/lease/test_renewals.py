@@ -2,16 +2,16 @@
 
 import pytest
 
-from store.api import commands as c
-from store.api.errors import NoLeader, ServerStopped, TimedOut
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.api.service import StoreService
-from store.api.service_parts import Limits
-from store.auth import messages as auth
-from store.data_version import SESSIONS_VERSION
-from store.mvcc.errors import RequestError
-from store.raft.interface import OutcomeUnknown, ReadTimeout, Stopped
+from balsa_store.auth import messages as auth
+from balsa_store.data_version import SESSIONS_VERSION
+from balsa_store.errors import NoLeader, ServerStopped, TimedOut
+from balsa_store.mvcc.errors import RequestError
+from balsa_store.raft.interface import OutcomeUnknown, ReadTimeout, Stopped
+from balsa_store.service.service import StoreService
+from balsa_store.service.service_parts import Limits
+from balsa_store.state import commands as c
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 
 TTL_S = 10

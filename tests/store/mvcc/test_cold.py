@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program import scratch
-from component_base.program.scratch import ScratchSpace
-from store.lease.table import LeaseTable
-from store.mvcc import cold, compression, repacking, slices, snapshot
-from store.mvcc.cold import ColdRecord
-from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
-from store.mvcc.snapshot import MvccView, finished, loading
-from store.mvcc.store import MvccStore
+from balsa_base.program import scratch
+from balsa_base.program.scratch import ScratchSpace
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import cold, compression, repacking, slices, snapshot
+from balsa_store.mvcc.cold import ColdRecord
+from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
+from balsa_store.mvcc.snapshot import MvccView, finished, loading
+from balsa_store.mvcc.store import MvccStore
 from tests.store import scratch_files
 from tests.store.mvcc.test_compression import ALL, history, value
 from tests.store.scratch_files import FILE_BYTES, Ended, flip_bit, open_files, tend

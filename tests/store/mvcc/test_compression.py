@@ -8,10 +8,10 @@ import random
 import msgspec
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import compression
-from store.mvcc.compression import Compression
-from store.mvcc.messages import (
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import compression
+from balsa_store.mvcc.compression import Compression
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     Compare,
     CompressedRecord,
@@ -22,8 +22,8 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.snapshot import MvccView, finished, loading
-from store.mvcc.store import MvccStore
+from balsa_store.mvcc.snapshot import MvccView, finished, loading
+from balsa_store.mvcc.store import MvccStore
 
 LARGE = compression.SMALL_STORE_BYTES
 ALL = {"key": b"\0", "range_end": b"\0"}

@@ -2,12 +2,12 @@
 
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import content_hash, slices
-from store.mvcc.errors import Compacted
-from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, Record
-from store.mvcc.snapshot import rebuild
-from store.mvcc.store import MvccStore
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import content_hash, slices
+from balsa_store.mvcc.errors import Compacted
+from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, Record
+from balsa_store.mvcc.snapshot import rebuild
+from balsa_store.mvcc.store import MvccStore
 
 RECORD = {"key": b"k", "value": b"v", "create_revision": 2, "mod_revision": 4, "version": 2, "lease": 7}
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc.messages import Record
-from store.mvcc.snapshot import Base, Chunk, Damaged, End, Header, Log, finished, loading
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc.messages import Record
+from balsa_store.mvcc.snapshot import Base, Chunk, Damaged, End, Header, Log, finished, loading
 
 HEADER = Header(1, 5, 3, 0, 4)
 OLD = Record(b"k", b"v", 1, 2, 1)

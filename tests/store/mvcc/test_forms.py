@@ -4,15 +4,15 @@ import os
 
 import pytest
 
-from component_base.program import scratch
-from store.lease.table import LeaseTable
-from store.mvcc import cold, compression, repacking, slices
-from store.mvcc.cold import SMALL_VALUE_BYTES, ColdRecord, ColdValues
-from store.mvcc.compression import Compression
-from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
-from store.mvcc.log import RevisionLog
-from store.mvcc.messages import CompactionRequest, CompressedRecord, Record
-from store.mvcc.store import MvccStore
+from balsa_base.program import scratch
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import cold, compression, repacking, slices
+from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdRecord, ColdValues
+from balsa_store.mvcc.compression import Compression
+from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
+from balsa_store.mvcc.log import RevisionLog
+from balsa_store.mvcc.messages import CompactionRequest, CompressedRecord, Record
+from balsa_store.mvcc.store import MvccStore
 from tests.store import scratch_files
 from tests.store.mvcc.test_cold import fill, release
 

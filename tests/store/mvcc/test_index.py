@@ -6,9 +6,9 @@ import gc
 
 import pytest
 
-from store.mvcc.index import KeyIndex
-from store.mvcc.log import RevisionLog
-from store.mvcc.messages import Record
+from balsa_store.mvcc.index import KeyIndex
+from balsa_store.mvcc.log import RevisionLog
+from balsa_store.mvcc.messages import Record
 
 KEYS = 20_000
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import log, query
-from store.mvcc.errors import LeaseNotFound
-from store.mvcc.messages import (
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import log, query
+from balsa_store.mvcc.errors import LeaseNotFound
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     DeleteRangeRequest,
     PutRequest,
@@ -18,8 +18,8 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.sorted_keys import SortedKeys
-from store.mvcc.store import MvccStore
+from balsa_store.mvcc.sorted_keys import SortedKeys
+from balsa_store.mvcc.store import MvccStore
 from tests.store.mvcc.test_slices import ALL, each_slice, key
 from tests.support.growth import counted_lines
 

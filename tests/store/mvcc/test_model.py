@@ -10,10 +10,10 @@ import pytest
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from store.lease.table import LeaseTable
-from store.mvcc import snapshot
-from store.mvcc.errors import Compacted, FutureRevision, RequestError
-from store.mvcc.messages import (
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import snapshot
+from balsa_store.mvcc.errors import Compacted, FutureRevision, RequestError
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     Compare,
     DeleteRangeRequest,
@@ -23,7 +23,7 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.store import MvccStore
+from balsa_store.mvcc.store import MvccStore
 
 KEYS = [b"a", b"a/1", b"a/2", b"b", b"b\xff", b"c"]
 ENDS = [b"", b"\x00", b"a0", b"b", b"c", b"d"]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc.errors import KeyNotFound, LeaseNotFound, TooManyOps
-from store.mvcc.messages import PutRequest, RequestOp, TxnRequest
-from store.mvcc.store import MvccStore
-from store.mvcc.txn import MAX_NESTING, check_txn
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc.errors import KeyNotFound, LeaseNotFound, TooManyOps
+from balsa_store.mvcc.messages import PutRequest, RequestOp, TxnRequest
+from balsa_store.mvcc.store import MvccStore
+from balsa_store.mvcc.txn import MAX_NESTING, check_txn
 
 
 def test_a_put_checks_its_lease_first_and_a_transaction_its_key() -> None:

@@ -2,10 +2,10 @@
 
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import slices
-from store.mvcc.errors import Compacted, DuplicateKey, EmptyKey, LeaseNotFound
-from store.mvcc.messages import (
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import slices
+from balsa_store.mvcc.errors import Compacted, DuplicateKey, EmptyKey, LeaseNotFound
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     Compare,
     DeleteRangeRequest,
@@ -15,8 +15,8 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.store import MvccStore
-from store.mvcc.txn import check_txn, is_read_only
+from balsa_store.mvcc.store import MvccStore
+from balsa_store.mvcc.txn import check_txn, is_read_only
 
 FIELDS = {
     PutRequest: "request_put",
@@ -147,7 +147,7 @@ PAUSES = {
 @pytest.mark.parametrize(("request_", "pauses"), PAUSES.values(), ids=PAUSES)
 def test_a_read_lets_others_run_between_its_slices_and_nowhere_else(store, monkeypatch, request_, pauses):
     monkeypatch.setattr(slices, "SLICE_KEYS", 2)
-    monkeypatch.setattr("store.mvcc.query.UNDO_LIMIT", 0)
+    monkeypatch.setattr("balsa_store.mvcc.query.UNDO_LIMIT", 0)
     assert len(list(store.reading_txn(request_))) == pauses
 
 

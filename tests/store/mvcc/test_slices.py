@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import query, slices
-from store.mvcc.errors import RequestError
-from store.mvcc.messages import (
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import query, slices
+from balsa_store.mvcc.errors import RequestError
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     Compare,
     DeleteRangeRequest,
@@ -20,10 +20,10 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.slices import Steps, finished
-from store.mvcc.snapshot import MvccView, loading
-from store.mvcc.store import MvccStore
-from store.mvcc.txn import Plan, check_txn, planning
+from balsa_store.mvcc.slices import Steps, finished
+from balsa_store.mvcc.snapshot import MvccView, loading
+from balsa_store.mvcc.store import MvccStore
+from balsa_store.mvcc.txn import Plan, check_txn, planning
 from tests.support.growth import counted_lines
 
 ALL = {"key": b"\0", "range_end": b"\0"}

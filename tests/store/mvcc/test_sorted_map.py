@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from store.mvcc.sorted_map import SortedMap
+from balsa_store.mvcc.sorted_map import SortedMap
 
 LEAF_KEYS = 4
 

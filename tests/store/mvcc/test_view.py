@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import snapshot
-from store.mvcc.index import RECORD_OVERHEAD_BYTES
-from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
-from store.mvcc.snapshot import MvccView, finished, loading, rebuild
-from store.mvcc.store import MvccStore
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import snapshot
+from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES
+from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
+from balsa_store.mvcc.snapshot import MvccView, finished, loading, rebuild
+from balsa_store.mvcc.store import MvccStore
 
 ALL = RangeRequest(b"\0", b"\0")
 

@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from certs.ca import CertificateAuthority
-from certs.tls import client_context, server_context
-from store.raft import Limits, RaftConfig, RaftNode
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.tls import client_context, server_context
+from balsa_store.raft import Limits, RaftConfig, RaftNode
 from tests.store.raft.toy import Toy
 from tests.support.ports import free_port
 from tests.support.virtual_time import now

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from store.raft import Limits
+from balsa_certs.ca import CertificateAuthority
+from balsa_store.raft import Limits
 from tests.store.raft.cluster import Cluster
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from store.raft.greeting import Verdict
-from store.raft.replica import Replica
+from balsa_store.raft.core.replica import Replica
+from balsa_store.raft.network.greeting import Verdict
 
 ROUNDS = 2
 """The second tells what the first has changed."""

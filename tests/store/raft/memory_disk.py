@@ -6,7 +6,7 @@ import io
 from collections.abc import Callable
 from pathlib import Path
 
-from store.raft.disk import BOOT_ID_BYTES, File, Reader
+from balsa_store.raft.storage.disk import BOOT_ID_BYTES, File, Reader
 
 
 class PowerLoss(BaseException):

@@ -14,9 +14,9 @@ from typing import Any
 
 import uvloop
 
-from certs.tls import client_context, server_context
-from component_base.program import logs
-from store.raft import RaftConfig, RaftError, RaftNode
+from balsa_base.program import logs
+from balsa_certs.tls import client_context, server_context
+from balsa_store.raft import RaftConfig, RaftError, RaftNode
 from tests.store.raft.toy import Toy
 
 

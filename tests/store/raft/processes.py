@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.store.raft.cluster import write_identity
 from tests.support.ports import free_port
 from tests.support.waiting import stretched

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from store.raft.codec import Message, decode
-from store.raft.entry import Group, pack_change, pack_commands
-from store.raft.membership import Change, Member, Operation
+from balsa_store.raft.codec import Message, decode
+from balsa_store.raft.membership import Change, Member, Operation
+from balsa_store.raft.storage.entry import Group, pack_change, pack_commands
 from tests.store.raft.simulated import SimulatedCluster, ident, url
 
 Sent = list[tuple[str, Message]]

@@ -10,13 +10,13 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from store.raft import Limits, RaftConfig, member_id
-from store.raft.codec import LENGTH as FRAME_LENGTH
-from store.raft.codec import Message, decode, encode
-from store.raft.interface import RaftError
-from store.raft.membership import Change, Operation
-from store.raft.replica import Replica
-from store.raft.storage import open_storage
+from balsa_store.raft import Limits, RaftConfig, member_id
+from balsa_store.raft.codec import LENGTH as FRAME_LENGTH
+from balsa_store.raft.codec import Message, decode, encode
+from balsa_store.raft.core.replica import Replica
+from balsa_store.raft.interface import RaftError
+from balsa_store.raft.membership import Change, Operation
+from balsa_store.raft.storage.directory import open_storage
 from tests.store.raft.introduction import introduce
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.toy import Toy

@@ -2,9 +2,9 @@
 
 import pytest
 
-from store.raft import Limits
-from store.raft.applier import Applier
-from store.raft.proposals import Proposals
+from balsa_store.raft import Limits
+from balsa_store.raft.core.applier import Applier
+from balsa_store.raft.core.proposals import Proposals
 from tests.store.raft.scripted import Scripted, commands
 
 

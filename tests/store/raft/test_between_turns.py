@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from store.raft import FaultyDisk, RaftError, RaftNode
+from balsa_store.raft import FaultyDisk, RaftError, RaftNode
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.simulated import SimulatedCluster
 from tests.support.waiting import eventually

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import codec, record
-from store.raft.config import Limits
-from store.raft.errors import Corrupted, ProtocolError
-from store.raft.interface import RaftError
-from store.raft.proposals import Proposals
-from store.raft.read_index import Reads, Rounds
+from balsa_store.raft import codec
+from balsa_store.raft.config import Limits
+from balsa_store.raft.core.proposals import Proposals
+from balsa_store.raft.core.read_index import Reads, Rounds
+from balsa_store.raft.errors import Corrupted, ProtocolError
+from balsa_store.raft.interface import RaftError
+from balsa_store.raft.storage import record
 from tests.support.tables import outcome
 
 BUSY = "too many requests"

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from store.raft.election import Candidacy, Electorate
-from store.raft.prevote import Elections
+from balsa_store.raft.core.election import Candidacy, Electorate
+from balsa_store.raft.core.prevote import Elections
 from tests.store.raft.scripted import Scripted, to
 from tests.store.raft.simulated import SimulatedCluster
 

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from store.raft.codec import LENGTH, MAX_FRAME_BYTES, FrameReader, Message, decode, encode
-from store.raft.errors import ProtocolError
+from balsa_store.raft.codec import LENGTH, MAX_FRAME_BYTES, FrameReader, Message, decode, encode
+from balsa_store.raft.errors import ProtocolError
 
 APPEND: Message = {
     "type": "append_entries",
@@ -116,6 +116,6 @@ def test_a_piece_of_a_frame_that_looks_like_a_whole_one_is_none() -> None:
 
 
 def test_a_frame_that_is_too_large_is_refused_even_if_it_comes_whole(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("store.raft.codec.MAX_FRAME_BYTES", 2)
+    monkeypatch.setattr("balsa_store.raft.codec.MAX_FRAME_BYTES", 2)
     with pytest.raises(ProtocolError, match="a frame of 3 bytes"):
         FrameReader().feed(LENGTH.pack(3) + b"abc")

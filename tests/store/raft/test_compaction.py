@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from store.raft.compaction import CHEAP_SNAPSHOT_BYTES, FREED_AT_ONCE, LOG_PER_SNAPSHOT, Compaction
-from store.raft.config import Limits
+from balsa_store.raft.config import Limits
+from balsa_store.raft.core.compaction import CHEAP_SNAPSHOT_BYTES, FREED_AT_ONCE, LOG_PER_SNAPSHOT, Compaction
 from tests.store.raft.simulated import SimulatedCluster, small
 
 MIB = 1024 * 1024

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Corrupted, Diverged, EntriesLost, offline, watermark
-from store.raft.log import FIRST
-from store.raft.wal import Wal
+from balsa_store.raft import Corrupted, Diverged, EntriesLost, offline
+from balsa_store.raft.storage import watermark
+from balsa_store.raft.storage.log import FIRST
+from balsa_store.raft.storage.wal import Wal
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember, ident, small
 

@@ -28,12 +28,12 @@ from pathlib import Path
 
 import pytest
 
-import store.raft
-from store.raft.codec import Message, decode
-from store.raft.entry import Kind
-from store.raft.errors import ProtocolError
-from store.raft.interface import Member
-from store.raft.membership import Change, Operation
+import balsa_store.raft
+from balsa_store.raft.codec import Message, decode
+from balsa_store.raft.errors import ProtocolError
+from balsa_store.raft.interface import Member
+from balsa_store.raft.membership import Change, Operation
+from balsa_store.raft.storage.entry import Kind
 from tests.store.raft.memory_disk import PowerLoss
 from tests.store.raft.simulated import Outcome, SimulatedCluster, SimulatedMember, ident, small, url
 
@@ -181,8 +181,8 @@ def test_b7_an_exception_of_the_state_machine_stops_the_member_and_repeats_nothi
 
 
 def test_s1_nothing_unpickles() -> None:
-    package = Path(store.raft.__file__).parent
-    for path in package.glob("*.py"):
+    package = Path(balsa_store.raft.__file__).parent
+    for path in package.rglob("*.py"):
         assert not re.search(r"^\s*(import|from) pickle|pickle\.load", path.read_text(), re.MULTILINE), path
     with pytest.raises(ProtocolError):
         decode(pickle.dumps({"type": "append_entries"}))

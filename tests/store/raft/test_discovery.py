@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import discovery
-from store.raft.config import Join, RaftConfig
-from store.raft.errors import CannotJoin
-from store.raft.interface import Member
+from balsa_store.raft.config import Join, RaftConfig
+from balsa_store.raft.errors import CannotJoin
+from balsa_store.raft.interface import Member
+from balsa_store.raft.network import discovery
 
 OWN, A, B = "https://127.0.0.1:3", "https://127.0.0.1:1", "https://127.0.0.1:2"
 BEFORE = Join(7, [Member(1, "a", (A,), ()), Member(2, "b", (B,), ())])

@@ -6,10 +6,10 @@ from contextlib import closing
 
 import pytest
 
-from component_base.program import faults
-from store.raft import disk
-from store.raft.disk import DiskFaults, FaultyDisk, OsDisk
-from store.raft.measured import MeasuredDisk
+from balsa_base.program import faults
+from balsa_store.raft.network.measured import MeasuredDisk
+from balsa_store.raft.storage import disk
+from balsa_store.raft.storage.disk import DiskFaults, FaultyDisk, OsDisk
 
 
 @pytest.fixture

@@ -7,9 +7,17 @@ import threading
 
 import pytest
 
-from store.raft import Corrupted, DataDirLocked, DiskFailed, FaultyDisk, OutcomeUnknown, Stopped, WrongMember
-from store.raft.disk import DiskFaults
-from store.raft.engine import RaftNode
+from balsa_store.raft import (
+    Corrupted,
+    DataDirLocked,
+    DiskFailed,
+    FaultyDisk,
+    OutcomeUnknown,
+    Stopped,
+    WrongMember,
+)
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.storage.disk import DiskFaults
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.toy import Toy
 from tests.support.waiting import eventually

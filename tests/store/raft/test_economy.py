@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from store.raft.compaction import QUIET_LOG_BYTES
-from store.raft.config import Limits
-from store.raft.membership import Change, Operation
-from store.raft.pace import ALERT_S
-from store.raft.prevote import RANK_STEP_S
-from store.raft.replication import BURST_S, HOLD_S
+from balsa_store.raft.config import Limits
+from balsa_store.raft.core.compaction import QUIET_LOG_BYTES
+from balsa_store.raft.core.pace import ALERT_S
+from balsa_store.raft.core.prevote import RANK_STEP_S
+from balsa_store.raft.core.replication import BURST_S, HOLD_S
+from balsa_store.raft.membership import Change, Operation
 from tests.store.raft.simulated import TICK_S, SimulatedCluster, SimulatedMember, small
 
 

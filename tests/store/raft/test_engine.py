@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from store.api.cluster import ClusterService
-from store.api.errors import RequestError
-from store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
+from balsa_store.errors import RequestError
+from balsa_store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
+from balsa_store.service.cluster import ClusterService
 from tests.store.raft.cluster import Cluster
 from tests.support.ports import free_port
 from tests.support.virtual_time import now

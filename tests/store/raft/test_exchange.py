@@ -10,11 +10,12 @@ from unittest.mock import AsyncMock, Mock
 import msgpack
 import pytest
 
-from store.raft import Member, record
-from store.raft.codec import encode
-from store.raft.errors import Corrupted, NewerFormat
-from store.raft.repair import exchange
-from store.raft.repair.repairer import Repairer
+from balsa_store.raft import Member
+from balsa_store.raft.codec import encode
+from balsa_store.raft.errors import Corrupted, NewerFormat
+from balsa_store.raft.repair import exchange
+from balsa_store.raft.repair.repairer import Repairer
+from balsa_store.raft.storage import record
 from tests.store.raft.test_repairer import DATA, SEGMENT, Damaged
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

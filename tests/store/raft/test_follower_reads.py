@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from store.raft.membership import Change, Operation
+from balsa_store.raft.membership import Change, Operation
 from tests.store.raft.simulated import Outcome, SimulatedCluster
 from tests.store.raft.test_membership import join, member
 

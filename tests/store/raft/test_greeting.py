@@ -5,10 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from store.raft import Forgotten, Member, identity
-from store.raft.greeting import Greeter, Verdict
-from store.raft.identity import Identity
-from store.raft.membership import Membership
+from balsa_store.raft import Forgotten, Member
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.network.greeting import Greeter, Verdict
+from balsa_store.raft.storage import identity
+from balsa_store.raft.storage.identity import Identity
 from tests.store.raft.memory_disk import MemoryDisk
 
 OWN, THEIRS, OTHER = 11, 22, 23  # data ids

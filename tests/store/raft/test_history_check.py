@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Diverged, RaftConfig
-from store.raft.history_check import HistoryCheck
-from store.raft.safety import check_history
-from store.raft.storage import open_storage
+from balsa_store.raft import Diverged, RaftConfig
+from balsa_store.raft.core.safety import check_history
+from balsa_store.raft.history_check import HistoryCheck
+from balsa_store.raft.storage.directory import open_storage
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import url
 

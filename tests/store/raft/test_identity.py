@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Forgotten, Join, Removed, small_file
-from store.raft.config import RaftConfig
-from store.raft.greeting import Verdict
-from store.raft.membership import Change, Member, Operation
-from store.raft.storage import open_storage
+from balsa_store.raft import Forgotten, Join, Removed
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.membership import Change, Member, Operation
+from balsa_store.raft.network.greeting import Verdict
+from balsa_store.raft.storage import small_file
+from balsa_store.raft.storage.directory import open_storage
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember, ident, url
 

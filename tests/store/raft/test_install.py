@@ -4,10 +4,10 @@ from collections import deque
 
 import pytest
 
-from store.raft.codec import decode
-from store.raft.interface import Role
-from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta
+from balsa_store.raft.codec import decode
+from balsa_store.raft.interface import Role
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.storage.snapshot import SnapshotMeta
 from tests.store.raft.scripted import Scripted, commands, fields
 from tests.store.raft.simulated import SimulatedCluster, ident
 

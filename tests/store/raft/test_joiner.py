@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from store.raft import Join, Limits, offline
-from store.raft.entry import after_changes
-from store.raft.membership import Change, Operation
+from balsa_store.raft import Join, Limits, offline
+from balsa_store.raft.membership import Change, Operation
+from balsa_store.raft.storage.entry import after_changes
 from tests.store.raft.scripted import change
 from tests.store.raft.simulated import SimulatedCluster, ident, url
 

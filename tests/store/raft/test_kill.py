@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.store.raft.cluster import DEADLINE_S
 from tests.store.raft.processes import Failed, Processes, Writer
 from tests.support.waiting import eventually, stretched

@@ -2,9 +2,9 @@
 
 import pytest
 
-from store.raft import Stopped
-from store.raft.leadership import Leadership
-from store.raft.membership import Operation
+from balsa_store.raft import Stopped
+from balsa_store.raft.core.leadership import Leadership
+from balsa_store.raft.membership import Operation
 from tests.store.raft.scripted import Scripted, change, commands, fields, to
 from tests.store.raft.simulated import ident
 

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from component_base.program import scratch
-from store.raft import log as log_module
-from store.raft.log import RaftLog
-from store.raft.packed_entries import BlockFiles
-from store.raft.wal import Wal, WalState
+from balsa_base.program import scratch
+from balsa_store.raft.storage import log as log_module
+from balsa_store.raft.storage.log import RaftLog
+from balsa_store.raft.storage.packed_entries import BlockFiles
+from balsa_store.raft.storage.wal import Wal, WalState
 from tests.store import scratch_files
 from tests.store.raft.memory_disk import MemoryDisk
 

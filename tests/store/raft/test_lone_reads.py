@@ -6,10 +6,10 @@ import math
 
 import pytest
 
-from store.raft.adapter import Core
-from store.raft.config import Limits
-from store.raft.replica import SWEEP_S, Replica
-from store.raft.replication import BURST_S, HOLD_S
+from balsa_store.raft.config import Limits
+from balsa_store.raft.core.adapter import Core
+from balsa_store.raft.core.replica import SWEEP_S, Replica
+from balsa_store.raft.core.replication import BURST_S, HOLD_S
 from tests.store.raft.scripted import Scripted, commands, fields, to
 from tests.store.raft.simulated import ident
 

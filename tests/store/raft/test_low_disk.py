@@ -7,10 +7,10 @@ import os
 
 import pytest
 
-from store.raft import background
-from store.raft.compaction import LOW_DISK_BYTES
-from store.raft.config import Limits
-from store.raft.snapshot import SnapshotStore, SnapshotWriter
+from balsa_store.raft import background
+from balsa_store.raft.config import Limits
+from balsa_store.raft.core.compaction import LOW_DISK_BYTES
+from balsa_store.raft.storage.snapshot import SnapshotStore, SnapshotWriter
 from tests.store.raft.cluster import Cluster
 from tests.support.waiting import eventually
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from store.raft import MembershipError, Role
-from store.raft.config import Join
-from store.raft.interface import Member
-from store.raft.membership import Change, Membership, Operation, cluster_id, member_id
+from balsa_store.raft import MembershipError, Role
+from balsa_store.raft.config import Join
+from balsa_store.raft.interface import Member
+from balsa_store.raft.membership import Change, Membership, Operation, cluster_id, member_id
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember, ident, small, url
 
 

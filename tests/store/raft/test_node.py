@@ -10,8 +10,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from store.data_version import LATEST_VERSION, PROTOCOL_VERSION
-from store.raft import (
+from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION
+from balsa_store.raft import (
     CannotJoin,
     Corrupted,
     DataDirLocked,
@@ -30,10 +30,10 @@ from store.raft import (
     engine,
     member_chores,
 )
-from store.raft.disk import OsDisk
-from store.raft.greeting import Verdict
-from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.network.greeting import Verdict
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import TOKEN, ident, small, url
 from tests.store.raft.toy import Toy

@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import offline, watermark
-from store.raft.errors import Corrupted
-from store.raft.record import HEADER_BYTES
+from balsa_store.raft import offline
+from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.storage import watermark
+from balsa_store.raft.storage.record import HEADER_BYTES
 from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import small
 

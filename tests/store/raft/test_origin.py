@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Corrupted, origin
-from store.raft.disk import OsDisk
+from balsa_store.raft import Corrupted
+from balsa_store.raft.storage import origin
+from balsa_store.raft.storage.disk import OsDisk
 
 FORMAT_1 = bytes.fromhex("eacee53a19b25856")
 BY_FLAGS = 0x1111111122222222

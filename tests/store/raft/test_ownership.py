@@ -5,12 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Forgotten, RaftConfig, WrongMember, identity
-from store.raft.entry import pack_change
-from store.raft.errors import Foreign, Incomplete
-from store.raft.membership import Change, Membership, Operation
-from store.raft.snapshot import SnapshotMeta
-from store.raft.storage import is_unused, open_storage
+from balsa_store.raft import Forgotten, RaftConfig, WrongMember
+from balsa_store.raft.errors import Foreign, Incomplete
+from balsa_store.raft.membership import Change, Membership, Operation
+from balsa_store.raft.storage import identity
+from balsa_store.raft.storage.directory import is_unused, open_storage
+from balsa_store.raft.storage.entry import pack_change
+from balsa_store.raft.storage.snapshot import SnapshotMeta
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import small, url
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from component_base.program.scratch import ScratchSpace
-from store.raft import log as raft_log
-from store.raft.log import FIRST, RaftLog
-from store.raft.packed_entries import BlockFiles, PackedData, Packer
-from store.raft.wal import Wal, WalState
+from balsa_base.program.scratch import ScratchSpace
+from balsa_store.raft.storage import log as raft_log
+from balsa_store.raft.storage.log import FIRST, RaftLog
+from balsa_store.raft.storage.packed_entries import BlockFiles, PackedData, Packer
+from balsa_store.raft.storage.wal import Wal, WalState
 from tests.store import scratch_files
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.scratch_files import LARGE_BYTES, Ended, flip_bit, open_files, tend

@@ -9,14 +9,14 @@ from functools import cache
 import pytest
 from prometheus_client.core import HistogramMetricFamily
 
-from certs.tls import client_context, server_context
-from component_base.program import faults
-from store.data_version import LATEST_VERSION, PROTOCOL_VERSION
-from store.raft import late, transport
-from store.raft.codec import encode
-from store.raft.greeting import Verdict
-from store.raft.interface import Member
-from store.raft.transport import PeerTransport
+from balsa_base.program import faults
+from balsa_certs.tls import client_context, server_context
+from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION
+from balsa_store.raft.codec import encode
+from balsa_store.raft.interface import Member
+from balsa_store.raft.network import late, transport
+from balsa_store.raft.network.greeting import Verdict
+from balsa_store.raft.network.transport import PeerTransport
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 CLUSTER = 7000

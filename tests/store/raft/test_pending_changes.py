@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from store.raft.entry import Group, Kind, pack_change, pack_commands
-from store.raft.membership import Change, Member, Operation
-from store.raft.pending_changes import last_certain
+from balsa_store.raft.core.pending_changes import last_certain
+from balsa_store.raft.membership import Change, Member, Operation
+from balsa_store.raft.storage.entry import Group, Kind, pack_change, pack_commands
 
 MEMBER = Member(2, "m2", ("https://127.0.0.1:1",), ())
 ADD = pack_change(1, 1, Change(Operation.ADD, MEMBER))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from store.raft.repair.pool import UNKNOWN, Pool
+from balsa_store.raft.repair.pool import UNKNOWN, Pool
 
 NO_OP, DATA = b"\1", b"\0"
 BASE = (1, 2)  # term and index

@@ -7,9 +7,9 @@ from contextlib import closing
 
 import pytest
 
-from component_base.program import durability, faults
-from store.raft import power_loss
-from store.raft.measured import MeasuredDisk
+from balsa_base.program import durability, faults
+from balsa_store.raft.network.measured import MeasuredDisk
+from balsa_store.raft.storage import power_loss
 
 
 class Killed(BaseException): ...

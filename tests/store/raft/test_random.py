@@ -13,8 +13,8 @@ from collections.abc import Callable
 
 import pytest
 
-from store.raft.codec import decode
-from store.raft.interface import RaftError
+from balsa_store.raft.codec import decode
+from balsa_store.raft.interface import RaftError
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import Outcome, SimulatedCluster, ident, small
 from tests.support.tiers import later_cases_slow

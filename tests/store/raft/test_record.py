@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import record
-from store.raft.errors import Corrupted, NewerFormat
-from store.raft.record import (
+from balsa_store.raft.errors import Corrupted, NewerFormat
+from balsa_store.raft.storage import record
+from balsa_store.raft.storage.record import (
     FRAME_BYTES,
     HEADER_BYTES,
     SECTOR_BYTES,

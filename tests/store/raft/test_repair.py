@@ -15,12 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Corrupted, offline, record, wal, watermark
-from store.raft.codec import LENGTH, decode, encode
-from store.raft.errors import NewerFormat
-from store.raft.repair import answers
-from store.raft.repair.repairer import Repairer
-from store.raft.storage import open_storage
+from balsa_store.raft import Corrupted, offline
+from balsa_store.raft.codec import LENGTH, decode, encode
+from balsa_store.raft.errors import NewerFormat
+from balsa_store.raft.repair import answers
+from balsa_store.raft.repair.repairer import Repairer
+from balsa_store.raft.storage import record, wal, watermark
+from balsa_store.raft.storage.directory import open_storage
 from tests.peers.seeds import seeds
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import SimulatedCluster, small

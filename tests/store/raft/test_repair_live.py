@@ -8,11 +8,11 @@ from contextlib import closing
 
 import pytest
 
-from certs.tls import client_context
-from store.raft import Corrupted, RaftNode, background
-from store.raft.repair import exchange
-from store.raft.snapshot import SnapshotWriter
-from store.raft.transport import address
+from balsa_certs.tls import client_context
+from balsa_store.raft import Corrupted, RaftNode, background
+from balsa_store.raft.network.transport import address
+from balsa_store.raft.repair import exchange
+from balsa_store.raft.storage.snapshot import SnapshotWriter
 from tests.store.raft.cluster import Cluster, write_identity
 from tests.support.waiting import eventually
 
@@ -23,7 +23,7 @@ WRITES = [b"<write %d>" % number for number in range(6)]
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exchange, "PAUSE_S", 0.01)
-    monkeypatch.setattr("store.raft.engine.DRAIN_S", 0.1)
+    monkeypatch.setattr("balsa_store.raft.engine.DRAIN_S", 0.1)
 
 
 async def fill(cluster: Cluster, *names: str) -> None:
@@ -110,7 +110,7 @@ async def test_the_scrub_makes_damage_good_before_a_restart_meets_it(
 ) -> None:
     await fill(cluster, "a")
     monkeypatch.setattr(background, "SCRUB_INTERVAL_S", 0.0)
-    monkeypatch.setattr("store.raft.repair.scrub.STEP_BYTES", 100)
+    monkeypatch.setattr("balsa_store.raft.repair.scrub.STEP_BYTES", 100)
     node = cluster.nodes["a"]
     began = node._background._scrubbed_at
     await eventually(lambda: node._background._scrubbed_at > began)

@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Member, offline
-from store.raft.disk import OsDisk
-from store.raft.errors import Corrupted
-from store.raft.membership import Membership
-from store.raft.repair import answers, scrub
-from store.raft.repair.repairer import Repairer
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import open_storage
-from store.raft.wal import Wal
+from balsa_store.raft import Member, offline
+from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.repair import answers, scrub
+from balsa_store.raft.repair.repairer import Repairer
+from balsa_store.raft.storage.directory import open_storage
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
+from balsa_store.raft.storage.wal import Wal
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import ident

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from store.raft import NotLeader, ReadTimeout
-from store.raft.entry import pack_change
-from store.raft.membership import Membership, Operation
+from balsa_store.raft import NotLeader, ReadTimeout
+from balsa_store.raft.membership import Membership, Operation
+from balsa_store.raft.storage.entry import pack_change
 from tests.store.raft.scripted import Scripted, change, commands, fields, to
 from tests.store.raft.simulated import ident
 

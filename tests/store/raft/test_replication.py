@@ -2,10 +2,10 @@
 
 import pytest
 
-from store.raft import Limits
-from store.raft.membership import Operation
-from store.raft.replication import BURST_S, SNAPSHOT_RETRY_S
-from store.raft.snapshot import SnapshotMeta
+from balsa_store.raft import Limits
+from balsa_store.raft.core.replication import BURST_S, SNAPSHOT_RETRY_S
+from balsa_store.raft.membership import Operation
+from balsa_store.raft.storage.snapshot import SnapshotMeta
 from tests.store.raft.scripted import Scripted, change, fields, to
 from tests.store.raft.simulated import ident
 

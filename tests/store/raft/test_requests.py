@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from store.raft import Limits
-from store.raft.entry import Kind, unpack_change, unpack_commands
-from store.raft.membership import MAX_URL_BYTES, Change, Operation
+from balsa_store.raft import Limits
+from balsa_store.raft.membership import MAX_URL_BYTES, Change, Operation
+from balsa_store.raft.storage.entry import Kind, unpack_change, unpack_commands
 from tests.store.raft.scripted import Scripted, change, fields, learner_added, to
 from tests.store.raft.simulated import url
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from store.raft.compaction import LOW_DISK_BYTES
-from store.raft.membership import Membership
+from balsa_store.raft.core.compaction import LOW_DISK_BYTES
+from balsa_store.raft.membership import Membership
 from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import ident, small
 

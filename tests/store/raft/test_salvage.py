@@ -10,13 +10,13 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from store.raft import small_file, watermark
-from store.raft.errors import Corrupted
-from store.raft.record import Kind, Record, pack_batch, pack_header
-from store.raft.repair import salvage
-from store.raft.repair.pool import UNKNOWN
-from store.raft.wal import segment_path
-from store.raft.watermark import Mark
+from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.repair import salvage
+from balsa_store.raft.repair.pool import UNKNOWN
+from balsa_store.raft.storage import small_file, watermark
+from balsa_store.raft.storage.record import Kind, Record, pack_batch, pack_header
+from balsa_store.raft.storage.wal import segment_path
+from balsa_store.raft.storage.watermark import Mark
 from tests.store.raft.memory_disk import MemoryDisk
 
 DIRECTORY = Path("/member/wal")

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from component_base.program import durability
-from store.raft.disk import OsDisk
-from store.raft.segment_file import BLOCK_BYTES, BUFFER_BYTES, SMALL_WRITE_BYTES, ZEROS_BYTES
+from balsa_base.program import durability
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.segment_file import BLOCK_BYTES, BUFFER_BYTES, SMALL_WRITE_BYTES, ZEROS_BYTES
 
 RESERVED_BYTES = 3 * ZEROS_BYTES
 REOPEN = None

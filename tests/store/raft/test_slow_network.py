@@ -6,8 +6,8 @@ from collections import deque
 
 import pytest
 
-from store.raft import Limits
-from store.raft.read_index import Reads
+from balsa_store.raft import Limits
+from balsa_store.raft.core.read_index import Reads
 from tests.store.raft.simulated import Outcome, SimulatedCluster
 from tests.support.tiers import later_cases_slow
 

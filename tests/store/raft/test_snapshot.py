@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import RaftNode
-from store.raft.errors import Corrupted
-from store.raft.interface import Loading
-from store.raft.membership import Membership
-from store.raft.snapshot import IncomingSnapshot, SnapshotMeta, SnapshotStore
+from balsa_store.raft import RaftNode
+from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.interface import Loading
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.storage.snapshot import IncomingSnapshot, SnapshotMeta, SnapshotStore
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import SimulatedCluster, ident, small
@@ -102,7 +102,7 @@ def test_what_is_being_read_stays_until_it_is_read_through() -> None:
 
 
 def test_a_large_file_goes_in_parts_and_is_no_snapshot_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("store.raft.snapshot.CUT_BYTES", 1000)
+    monkeypatch.setattr("balsa_store.raft.storage.snapshot.CUT_BYTES", 1000)
     names: list[str] = []
 
     def prepared() -> tuple[MemoryDisk, SnapshotStore]:

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import snapshot
-from store.raft.disk import OsDisk
-from store.raft.errors import Corrupted
-from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.storage import snapshot
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 
 PIECES = [b"pod " * 1000, b"event " * 500]
 FIXTURE = Path(__file__).with_name("snapshot-2.hex")  # of PIECES, at index 7 in term 1

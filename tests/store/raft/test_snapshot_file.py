@@ -8,10 +8,10 @@ from unittest.mock import Mock
 import pytest
 import zstandard
 
-from store.raft import snapshot
-from store.raft.errors import Corrupted, NewerFormat
-from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
+from balsa_store.raft.errors import Corrupted, NewerFormat
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.storage import snapshot
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
 from tests.store.raft.memory_disk import MemoryDisk
 
 DIRECTORY = Path("/snap")

@@ -8,14 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Join, Member, RaftConfig, WrongMember, offline, small_file, watermark
-from store.raft.disk import OsDisk
-from store.raft.errors import Corrupted, Forgotten, StorageError
-from store.raft.log import RESTORED_INDEX, RESTORED_TERM
-from store.raft.membership import Membership
-from store.raft.repair import scrub
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
-from store.raft.storage import is_newly_restored, is_unused, open_storage
+from balsa_store.raft import Join, Member, RaftConfig, WrongMember, offline
+from balsa_store.raft.errors import Corrupted, Forgotten, StorageError
+from balsa_store.raft.membership import Membership
+from balsa_store.raft.repair import scrub
+from balsa_store.raft.storage import small_file, watermark
+from balsa_store.raft.storage.directory import is_newly_restored, is_unused, open_storage
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.log import RESTORED_INDEX, RESTORED_TERM
+from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import SimulatedCluster, small, url
 

@@ -7,11 +7,12 @@ from functools import partial
 
 import pytest
 
-from store.raft import Diverged, peer_requests, transport
-from store.raft.codec import FrameReader, decode, encode
-from store.raft.greeting import Verdict
-from store.raft.interface import Member
-from store.raft.repair import answers, exchange
+from balsa_store.raft import Diverged
+from balsa_store.raft.codec import FrameReader, decode, encode
+from balsa_store.raft.interface import Member
+from balsa_store.raft.network import peer_requests, transport
+from balsa_store.raft.network.greeting import Verdict
+from balsa_store.raft.repair import answers, exchange
 from tests.store.raft.scripted import Scripted
 from tests.store.raft.test_history_check import Member as Follower
 from tests.store.raft.test_history_check import log_of

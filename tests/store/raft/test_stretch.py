@@ -2,7 +2,7 @@
 
 import pytest
 
-from store.raft.stretch import STALL_MEMORY_S, Stretch
+from balsa_store.raft.stretch import STALL_MEMORY_S, Stretch
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from store.raft.config import RaftConfig
-from store.raft.election import Electorate
-from store.raft.pace import Pace
-from store.raft.prevote import Elections
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.core.election import Electorate
+from balsa_store.raft.core.pace import Pace
+from balsa_store.raft.core.prevote import Elections
 
 VOTERS = frozenset({10, 20, 30, 40, 50})
 NOW = 100.0

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.tls import client_context
-from store.data_version import PROTOCOL_VERSION
-from store.raft import transport
-from store.raft.codec import encode
-from store.raft.interface import Role
+from balsa_certs.ca import CertificateAuthority
+from balsa_certs.tls import client_context
+from balsa_store.data_version import PROTOCOL_VERSION
+from balsa_store.raft.codec import encode
+from balsa_store.raft.interface import Role
+from balsa_store.raft.network import transport
 from tests.store.raft.cluster import Cluster, write_identity
 from tests.support.waiting import eventually, stretched
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from store.raft.interface import Stopped
-from store.raft.turns import Turns
+from balsa_store.raft.interface import Stopped
+from balsa_store.raft.turns import Turns
 from tests.support.virtual_time import now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -22,7 +22,7 @@ class Member:
         self.core = SimpleNamespace(is_leader=False)
         config = SimpleNamespace(heartbeat_interval_s=0.125, election_timeout_s=1.0)
         self.turns = Turns(self, config, now, lambda: None, self._fail)
-        monkeypatch.setattr("store.raft.turns.time", SimpleNamespace(monotonic=lambda: self._disk_s))
+        monkeypatch.setattr("balsa_store.raft.turns.time", SimpleNamespace(monotonic=lambda: self._disk_s))
         monkeypatch.setattr(asyncio.get_running_loop(), "run_in_executor", self._in_a_thread)
 
     def __getattr__(self, phase):

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from store.raft.turns import GATHER_ROUNDS, Turns
+from balsa_store.raft.turns import GATHER_ROUNDS, Turns
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ async def test_where_the_sync_runs(monkeypatch, syncs_ms, is_in_thread):
         now_s[0] += syncs_ms[len(threads)] / 1000
         threads.append(threading.current_thread())
 
-    monkeypatch.setattr("store.raft.turns.time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    monkeypatch.setattr("balsa_store.raft.turns.time", SimpleNamespace(monotonic=lambda: now_s[0]))
     replica = Mock(sync=sync, apply_ahead=lambda: False, must_sync=True, has_more=False, wake_at=60.0)
     config = SimpleNamespace(heartbeat_interval_s=0.1, election_timeout_s=1.0)
     turns = Turns(replica, config, lambda: 0.0, lambda: None, pytest.fail)

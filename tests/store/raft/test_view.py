@@ -8,9 +8,9 @@ from typing import Any
 import orjson
 import pytest
 
-from store.raft import events, view
-from store.raft.events import Events
-from store.raft.interface import Member
+from balsa_store.raft.core import events, view
+from balsa_store.raft.core.events import Events
+from balsa_store.raft.interface import Member
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember, ident
 
 

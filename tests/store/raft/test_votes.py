@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from store.raft.codec import decode
-from store.raft.membership import Change, Operation
+from balsa_store.raft.codec import decode
+from balsa_store.raft.membership import Change, Operation
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember, ident
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from store.raft import Limits, MembershipError, NotLeader, OutcomeUnknown, Stopped
-from store.raft.membership import Operation
-from store.raft.proposals import Proposals
-from store.raft.read_index import Reads, Rounds
+from balsa_store.raft import Limits, MembershipError, NotLeader, OutcomeUnknown, Stopped
+from balsa_store.raft.core.proposals import Proposals
+from balsa_store.raft.core.read_index import Reads, Rounds
+from balsa_store.raft.membership import Operation
 from tests.store.raft.scripted import change
 from tests.store.raft.simulated import Outcome
 

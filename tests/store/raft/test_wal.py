@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from store.raft.disk import FaultyDisk, OsDisk
-from store.raft.errors import Corrupted, DiskFailed
-from store.raft.log import FIRST, RaftLog
-from store.raft.record import HEADER_BYTES, SECTOR_BYTES
-from store.raft.wal import Wal, WalState
+from balsa_store.raft.errors import Corrupted, DiskFailed
+from balsa_store.raft.storage.disk import FaultyDisk, OsDisk
+from balsa_store.raft.storage.log import FIRST, RaftLog
+from balsa_store.raft.storage.record import HEADER_BYTES, SECTOR_BYTES
+from balsa_store.raft.storage.wal import Wal, WalState
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 
 DIRECTORY = Path("/wal")

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import watermark
-from store.raft.disk import OsDisk
-from store.raft.errors import Corrupted, DiskFailed, EndLost
-from store.raft.log import FIRST
-from store.raft.record import Kind, Record, pack_batch, pack_header
-from store.raft.wal import Wal, segment_path, unpack_entry
+from balsa_store.raft.errors import Corrupted, DiskFailed, EndLost
+from balsa_store.raft.storage import watermark
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.log import FIRST
+from balsa_store.raft.storage.record import Kind, Record, pack_batch, pack_header
+from balsa_store.raft.storage.wal import Wal, segment_path, unpack_entry
 from tests.store.raft.memory_disk import MemoryDisk
 
 DIRECTORY = Path("/member/wal")

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgpack
 
-from store.raft.interface import Loading
+from balsa_store.raft.interface import Loading
 
 CHUNK = 64 * 1024
 

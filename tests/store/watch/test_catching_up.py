@@ -2,14 +2,14 @@
 
 import pytest
 
-from store.lease.table import LeaseTable
-from store.mvcc import slices
-from store.mvcc.messages import DeleteRangeRequest, PutRequest
-from store.mvcc.snapshot import MvccView, finished, loading
-from store.watch import hub as hub_module
-from store.watch import stream as stream_module
-from store.watch.ranges import RangeIndex
-from store.watch.stream import EVENT_OVERHEAD_BYTES, Spec
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import slices
+from balsa_store.mvcc.messages import DeleteRangeRequest, PutRequest
+from balsa_store.mvcc.snapshot import MvccView, finished, loading
+from balsa_store.watch import hub as hub_module
+from balsa_store.watch import stream as stream_module
+from balsa_store.watch.ranges import RangeIndex
+from balsa_store.watch.stream import EVENT_OVERHEAD_BYTES, Spec
 from tests.store.watch.test_hub import Bench, told
 
 ALL = Spec(b"\0", b"\0")

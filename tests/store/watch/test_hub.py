@@ -8,10 +8,10 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
-from store.client import prefix_end
-from store.lease.table import LeaseTable
-from store.mvcc import compression
-from store.mvcc.messages import (
+from balsa_store.client import prefix_end
+from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import compression
+from balsa_store.mvcc.messages import (
     CompactionRequest,
     CompressedRecord,
     DeleteRangeRequest,
@@ -19,11 +19,11 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.store import MvccStore
-from store.watch import hub as hub_module
-from store.watch import stream as stream_module
-from store.watch.hub import BROADCAST_ID, WatchHub
-from store.watch.stream import Spec, WatchResponse, WatchStream
+from balsa_store.mvcc.store import MvccStore
+from balsa_store.watch import hub as hub_module
+from balsa_store.watch import stream as stream_module
+from balsa_store.watch.hub import BROADCAST_ID, WatchHub
+from balsa_store.watch.stream import Spec, WatchResponse, WatchStream
 from tests.support.growth import assert_no_growth, counted_lines
 
 

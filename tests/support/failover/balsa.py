@@ -18,17 +18,17 @@ from pathlib import Path
 from typing import Any, TypeVar
 from unittest import mock
 
-from certs import ca
-from certs.kubeconfig import KubeConfig
-from cluster import client as http
-from cluster import control
-from cluster.chaos import steady
-from cluster.client import ApiClient, ClusterClient
-from cluster.components import COMPONENTS
-from cluster.home import Home
-from cluster.state import spec_file
-from control_plane.api import load_balancers
-from node.proxy import host_ports
+from balsa_certs import ca
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import load_balancers
+from balsa_launcher import client as http
+from balsa_launcher import control
+from balsa_launcher.client import ApiClient, ClusterClient
+from balsa_launcher.components import COMPONENTS
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_node.proxy import host_ports
+from balsa_tools.chaos import steady
 from tests.support.failover.clients import Server
 
 KILLED_S, PAUSED_S = 1.0, 3.0  # how long a fault lasts
@@ -143,7 +143,7 @@ class Balsa:
     def _up(self, begins: Begins, *flags: str) -> None:
         begins()
         environment = {**os.environ, "BALSA_HOME": str(self._home.root)}
-        command = [sys.executable, "-m", "cluster.cli", "up", *flags]
+        command = [sys.executable, "-m", "balsa_cluster", "up", *flags]
         subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
 
     def _pids(self) -> set[int]:

@@ -20,8 +20,8 @@ from typing import Any
 
 import orjson
 
-from cluster import outages
-from component_base.transport.http_connection import Connection, ConnectionClosed, ConnectionLost
+from balsa_base.transport.http_connection import Connection, ConnectionClosed, ConnectionLost
+from balsa_launcher import outages
 
 WRITERS, READERS, WATCHES = 16, 4, 4
 INTERVAL_S = 0.1  # between the requests of one client

@@ -15,9 +15,9 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
-from cluster.home import Home
-from node.network.addresses import HOST_ADDRESS
-from node.network.namespaces import HolderClient
+from balsa_launcher.home import Home
+from balsa_node.network.addresses import HOST_ADDRESS
+from balsa_node.network.namespaces import HolderClient
 from tests.e2e.conftest import Cluster
 from tests.support.failover import matrix, verdict
 from tests.support.failover.balsa import Balsa
@@ -54,7 +54,7 @@ class Stage:
         """Run the client and `balsa chaos --observe`, which must have found no violation at the end."""
         with self._observed.open("w") as output:
             observer = await asyncio.create_subprocess_exec(
-                sys.executable, "-m", "cluster.cli", "chaos", "--observe", f"--report={self._observed}.html",
+                sys.executable, "-m", "balsa_cluster", "chaos", "--observe", f"--report={self._observed}.html",
                 env=self._variables, stdout=output, stderr=subprocess.STDOUT,
             )  # fmt: skip
         try:

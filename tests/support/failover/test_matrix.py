@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.components import COMPONENTS
+from balsa_launcher.components import COMPONENTS
 from tests.support.failover import matrix, user, verdict
 from tests.support.failover.matrix import API, HOLD, KUBECTL, PAUSE, SCHEDULING, STORE, Strike
 from tests.support.failover.user import Request

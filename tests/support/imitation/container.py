@@ -18,9 +18,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from node import linux
-from node.runtime.process.seccomp import profile
-from node.runtime.process.shim import capabilities
+from balsa_node import linux
+from balsa_node.runtime.process.seccomp import profile
+from balsa_node.runtime.process.shim import capabilities
 from tests.support import isolation, ordinary_user, privileges
 
 

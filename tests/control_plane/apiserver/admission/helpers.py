@@ -6,12 +6,12 @@ import copy
 import random
 from typing import Any
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
-from control_plane.apiserver.admission.plugin import Dependencies
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.interface import AdmissionRequest, Operation
+from balsa_control_plane.apiserver.admission.plugin import Dependencies
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.support.tables import parsed, reparse
 

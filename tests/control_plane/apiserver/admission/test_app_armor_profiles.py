@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.admission.plugins.app_armor_profiles import AppArmorProfiles
+from balsa_control_plane.apiserver.admission.plugins.app_armor_profiles import AppArmorProfiles
 from tests.control_plane.apiserver.admission.helpers import dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 

@@ -6,13 +6,13 @@ from itertools import product
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.interface import Operation
-from control_plane.apiserver.admission.plugins.event_rate_limit import EventRateLimit, Limit
-from control_plane.apiserver.admission.plugins.limit_ranger import violations
-from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.interface import Operation
+from balsa_control_plane.apiserver.admission.plugins.event_rate_limit import EventRateLimit, Limit
+from balsa_control_plane.apiserver.admission.plugins.limit_ranger import violations
+from balsa_control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support.tables import Clock, awaited, parsed

@@ -6,17 +6,17 @@ import asyncio
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.admission import measuring
-from control_plane.apiserver.admission.chain import AdmissionChain, UnknownPlugin, build_admission
-from control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Operation
-from control_plane.apiserver.admission.plugin import Plugin
-from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.build import build_authorizer
-from control_plane.apiserver.authz.escalation import EscalationCheck
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.admission import measuring
+from balsa_control_plane.apiserver.admission.chain import AdmissionChain, UnknownPlugin, build_admission
+from balsa_control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Operation
+from balsa_control_plane.apiserver.admission.plugin import Plugin
+from balsa_control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.build import build_authorizer
+from balsa_control_plane.apiserver.authz.escalation import EscalationCheck
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
 from tests.control_plane.apiserver.admission.helpers import FakeAuthorizer, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support.tables import awaited

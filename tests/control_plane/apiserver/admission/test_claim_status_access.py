@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.plugins.claim_status_access import ClaimStatusAccess
-from control_plane.apiserver.authn.token_claims import NODE_NAME
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.plugins.claim_status_access import ClaimStatusAccess
+from balsa_control_plane.apiserver.authn.token_claims import NODE_NAME
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.admission.helpers import ANN, UPDATE, FakeAuthorizer, dependencies, request
 
 ON_N1 = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}

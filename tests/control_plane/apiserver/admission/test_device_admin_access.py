@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.interface import Operation
-from control_plane.apiserver.admission.plugins.device_admin_access import LABEL, REQUIRED, DeviceAdminAccess
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.interface import Operation
+from balsa_control_plane.apiserver.admission.plugins.device_admin_access import (
+    LABEL,
+    REQUIRED,
+    DeviceAdminAccess,
+)
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.support import builders

@@ -9,34 +9,40 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.interface import Operation
-from control_plane.apiserver.admission.plugins import certificates, default_classes
-from control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
-from control_plane.apiserver.admission.plugins.app_armor_profiles import AppArmorProfiles
-from control_plane.apiserver.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
-from control_plane.apiserver.admission.plugins.device_admin_access import DeviceAdminAccess
-from control_plane.apiserver.admission.plugins.extended_resource_toleration import ExtendedResourceToleration
-from control_plane.apiserver.admission.plugins.limit_ranger import LimitRanger
-from control_plane.apiserver.admission.plugins.node_declared_features import NodeDeclaredFeatureValidator
-from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
-from control_plane.apiserver.admission.plugins.persistent_volume_claim_resize import (
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.interface import Operation
+from balsa_control_plane.apiserver.admission.plugins import certificates, default_classes
+from balsa_control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
+from balsa_control_plane.apiserver.admission.plugins.app_armor_profiles import AppArmorProfiles
+from balsa_control_plane.apiserver.admission.plugins.default_toleration_seconds import (
+    DefaultTolerationSeconds,
+)
+from balsa_control_plane.apiserver.admission.plugins.device_admin_access import DeviceAdminAccess
+from balsa_control_plane.apiserver.admission.plugins.extended_resource_toleration import (
+    ExtendedResourceToleration,
+)
+from balsa_control_plane.apiserver.admission.plugins.limit_ranger import LimitRanger
+from balsa_control_plane.apiserver.admission.plugins.node_declared_features import (
+    NodeDeclaredFeatureValidator,
+)
+from balsa_control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
+from balsa_control_plane.apiserver.admission.plugins.persistent_volume_claim_resize import (
     PersistentVolumeClaimResize,
 )
-from control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeSelector
-from control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
-from control_plane.apiserver.admission.plugins.pod_security import PodSecurity
-from control_plane.apiserver.admission.plugins.pod_topology_labels import PodTopologyLabels
-from control_plane.apiserver.admission.plugins.priority import Priority
-from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
-from control_plane.apiserver.admission.plugins.runtime_class import RuntimeClass
-from control_plane.apiserver.admission.plugins.service_account import ServiceAccount
-from control_plane.apiserver.admission.plugins.storage_object_in_use_protection import (
+from balsa_control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeSelector
+from balsa_control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
+from balsa_control_plane.apiserver.admission.plugins.pod_security import PodSecurity
+from balsa_control_plane.apiserver.admission.plugins.pod_topology_labels import PodTopologyLabels
+from balsa_control_plane.apiserver.admission.plugins.priority import Priority
+from balsa_control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
+from balsa_control_plane.apiserver.admission.plugins.runtime_class import RuntimeClass
+from balsa_control_plane.apiserver.admission.plugins.service_account import ServiceAccount
+from balsa_control_plane.apiserver.admission.plugins.storage_object_in_use_protection import (
     StorageObjectInUseProtection,
 )
-from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.admission.helpers import dependencies, request
 
 SUBRESOURCES = ("", "approval", "binding", "ephemeralcontainers", "resize", "status", "token", "view")

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import meta, pod_resources, quantity
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.api.quota import ledger, scopes
-from control_plane.api.quota.usage import usage
-from control_plane.apiserver.admission.interface import Operation
-from control_plane.apiserver.admission.plugins.limit_ranger import LimitRanger
-from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
+from balsa_control_plane.api import meta, pod_resources, quantity
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.quota import ledger, scopes
+from balsa_control_plane.api.quota.usage import usage
+from balsa_control_plane.apiserver.admission.interface import Operation
+from balsa_control_plane.apiserver.admission.plugins.limit_ranger import LimitRanger
+from balsa_control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
 from tests.control_plane.apiserver.admission.helpers import UPDATE, FakeWriter, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, obj
 

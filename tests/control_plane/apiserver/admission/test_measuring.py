@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.apiserver.admission import measuring
+from balsa_control_plane.apiserver.admission import measuring
 from tests.support.tables import Clock
 
 

@@ -2,9 +2,11 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.admission.plugins.node_declared_features import NodeDeclaredFeatureValidator
-from node.agent import node_object
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.admission.plugins.node_declared_features import (
+    NodeDeclaredFeatureValidator,
+)
+from balsa_node.agent import node_object
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.interface import AdmissionRequest
-from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.interface import AdmissionRequest
+from balsa_control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.admission.helpers import DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction, forbidden_labels
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction, forbidden_labels
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.admission.helpers import (
     CREATE,
     DELETE,

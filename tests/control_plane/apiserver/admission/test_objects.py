@@ -10,30 +10,33 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.interface import Operation
-from control_plane.apiserver.admission.plugins.certificates import (
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.interface import Operation
+from balsa_control_plane.apiserver.admission.plugins.certificates import (
     CertificateApproval,
     CertificateSigning,
     CertificateSubjectRestriction,
     ClusterTrustBundleAttest,
 )
-from control_plane.apiserver.admission.plugins.default_classes import DefaultIngressClass, DefaultStorageClass
-from control_plane.apiserver.admission.plugins.event_rate_limit import EventRateLimit, Limit
-from control_plane.apiserver.admission.plugins.namespace_auto_provision import NamespaceAutoProvision
-from control_plane.apiserver.admission.plugins.namespace_lifecycle import NamespaceLifecycle
-from control_plane.apiserver.admission.plugins.owner_references_permission_enforcement import (
+from balsa_control_plane.apiserver.admission.plugins.default_classes import (
+    DefaultIngressClass,
+    DefaultStorageClass,
+)
+from balsa_control_plane.apiserver.admission.plugins.event_rate_limit import EventRateLimit, Limit
+from balsa_control_plane.apiserver.admission.plugins.namespace_auto_provision import NamespaceAutoProvision
+from balsa_control_plane.apiserver.admission.plugins.namespace_lifecycle import NamespaceLifecycle
+from balsa_control_plane.apiserver.admission.plugins.owner_references_permission_enforcement import (
     OwnerReferencesPermissionEnforcement,
 )
-from control_plane.apiserver.admission.plugins.persistent_volume_claim_resize import (
+from balsa_control_plane.apiserver.admission.plugins.persistent_volume_claim_resize import (
     PersistentVolumeClaimResize,
 )
-from control_plane.apiserver.admission.plugins.storage_object_in_use_protection import (
+from balsa_control_plane.apiserver.admission.plugins.storage_object_in_use_protection import (
     StorageObjectInUseProtection,
 )
-from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
-from control_plane.apiserver.storage.parents import UNCHECKED, Replaced
+from balsa_control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
+from balsa_control_plane.apiserver.storage.parents import UNCHECKED, Replaced
 from tests.control_plane.apiserver.admission.helpers import (
     CREATE,
     DELETE,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.api.test_pod_certificates import SOURCE, SPEC, ended
 from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.test_trust_bundles import grant

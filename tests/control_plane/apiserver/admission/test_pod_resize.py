@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 

@@ -6,11 +6,15 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.plugins import pod_security
-from control_plane.apiserver.admission.plugins.pod_security import PodSecurity, Policy, policies_of
-from control_plane.apiserver.admission.pod_security_standards.levels import applicable, describe, evaluate
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.plugins import pod_security
+from balsa_control_plane.apiserver.admission.plugins.pod_security import PodSecurity, Policy, policies_of
+from balsa_control_plane.apiserver.admission.pod_security_standards.levels import (
+    applicable,
+    describe,
+    evaluate,
+)
 from tests.control_plane.apiserver.admission.helpers import CREATE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
 from tests.support import builders

@@ -7,16 +7,20 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
-from control_plane.apiserver.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
-from control_plane.apiserver.admission.plugins.extended_resource_toleration import ExtendedResourceToleration
-from control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeSelector, parse_selector
-from control_plane.apiserver.admission.plugins.priority import Priority
-from control_plane.apiserver.admission.plugins.runtime_class import RuntimeClass
-from control_plane.apiserver.admission.plugins.service_account import ServiceAccount
-from control_plane.apiserver.admission.priority_classes import system_priority_classes
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
+from balsa_control_plane.apiserver.admission.plugins.default_toleration_seconds import (
+    DefaultTolerationSeconds,
+)
+from balsa_control_plane.apiserver.admission.plugins.extended_resource_toleration import (
+    ExtendedResourceToleration,
+)
+from balsa_control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeSelector, parse_selector
+from balsa_control_plane.apiserver.admission.plugins.priority import Priority
+from balsa_control_plane.apiserver.admission.plugins.runtime_class import RuntimeClass
+from balsa_control_plane.apiserver.admission.plugins.service_account import ServiceAccount
+from balsa_control_plane.apiserver.admission.priority_classes import system_priority_classes
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
 from tests.support import builders

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.registry import Registry
-from control_plane.apiserver.admission.interface import Operation
-from control_plane.apiserver.admission.resource_rules import Equivalents, is_exempt, matching_resource
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.apiserver.admission.interface import Operation
+from balsa_control_plane.apiserver.admission.resource_rules import Equivalents, is_exempt, matching_resource
 from tests.control_plane.apiserver.admission.helpers import request
 
 Rule = dict[str, Any]

@@ -6,22 +6,22 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.api.registry import Registry
-from control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
-from control_plane.apiserver.admission.plugins.namespace_lifecycle import NamespaceLifecycle
-from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
-from control_plane.apiserver.admission.plugins.owner_references_permission_enforcement import (
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
+from balsa_control_plane.apiserver.admission.plugins.namespace_lifecycle import NamespaceLifecycle
+from balsa_control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
+from balsa_control_plane.apiserver.admission.plugins.owner_references_permission_enforcement import (
     OwnerReferencesPermissionEnforcement,
 )
-from control_plane.apiserver.admission.plugins.persistent_volume_claim_resize import (
+from balsa_control_plane.apiserver.admission.plugins.persistent_volume_claim_resize import (
     PersistentVolumeClaimResize,
 )
-from control_plane.apiserver.admission.plugins.priority import Priority
-from control_plane.apiserver.admission.plugins.service_account import ENFORCE_MOUNTABLE, ServiceAccount
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.admission.plugins.priority import Priority
+from balsa_control_plane.apiserver.admission.plugins.service_account import ENFORCE_MOUNTABLE, ServiceAccount
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.support import builders

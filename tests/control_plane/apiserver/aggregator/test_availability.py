@@ -6,9 +6,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.aggregator.availability import PASSED, by_service, failed_check, with_condition
-from control_plane.apiserver.aggregator.remote import parse
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.aggregator.availability import (
+    PASSED,
+    by_service,
+    failed_check,
+    with_condition,
+)
+from balsa_control_plane.apiserver.aggregator.remote import parse
 
 
 def api_service(**status: Any) -> Object:

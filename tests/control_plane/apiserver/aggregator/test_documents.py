@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.apiserver.aggregator import documents, remote
+from balsa_control_plane.apiserver.aggregator import documents, remote
 from tests.support.tables import awaited, parsed
 
 SPEC = {"group": "m.example.com", "version": "v2", "service": {"namespace": "n", "name": "s"}}

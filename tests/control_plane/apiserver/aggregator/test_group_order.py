@@ -5,10 +5,10 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from control_plane.api.discovery import Discovery
-from control_plane.api.registry import Registry
-from control_plane.apiserver.aggregator import documents
-from control_plane.apiserver.aggregator.remote import Remote
+from balsa_control_plane.api.discovery import Discovery
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.apiserver.aggregator import documents
+from balsa_control_plane.apiserver.aggregator.remote import Remote
 
 
 def discovery_with(group: str, priority: int) -> Discovery:

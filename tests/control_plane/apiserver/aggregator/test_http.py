@@ -10,8 +10,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.egress import MAX_CONNECTIONS_PER_HOST
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.egress import MAX_CONNECTIONS_PER_HOST
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
 from tests.support.waiting import stretched, until

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from component_base.program.process import FatalError
+from balsa_base.program.process import FatalError
 from tests.control_plane.apiserver.audit.test_http import CONFIG_MAPS, POLICY, Audited
 from tests.control_plane.apiserver.local import Local
 

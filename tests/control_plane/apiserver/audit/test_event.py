@@ -7,12 +7,12 @@ import json
 import pytest
 from multidict import CIMultiDict
 
-from control_plane.api import protobuf
-from control_plane.apiserver.audit.event import Event, source_addresses, user_agent
-from control_plane.apiserver.audit.policy import Level, Verdict
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.messages import PROTOBUF, Connection, Request, Response
-from control_plane.apiserver.routes import request_info
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.apiserver.audit.event import Event, source_addresses, user_agent
+from balsa_control_plane.apiserver.audit.policy import Level, Verdict
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.messages import PROTOBUF, Connection, Request, Response
+from balsa_control_plane.apiserver.routes import request_info
 from tests.support.tables import parsed
 
 PODS = "/api/v1/namespaces/ns/pods"

@@ -13,9 +13,9 @@ import pytest
 import yaml
 from aiohttp import web
 
-from certs.kubeconfig import KubeConfig
-from certs.tls import client_context
-from control_plane.api.meta import Object
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_certs.tls import client_context
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.local import Local
 
 POLICY: Object = {

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.audit.buffer import BatchOptions, Buffer, Throttle
-from control_plane.apiserver.audit.errors import BadPolicy
-from control_plane.apiserver.audit.log_file import MIB, FileOptions, LogFile
-from control_plane.apiserver.audit.policy import Level, parse
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.audit.buffer import BatchOptions, Buffer, Throttle
+from balsa_control_plane.apiserver.audit.errors import BadPolicy
+from balsa_control_plane.apiserver.audit.log_file import MIB, FileOptions, LogFile
+from balsa_control_plane.apiserver.audit.policy import Level, parse
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes
 from tests.support.waiting import stretched
 
 JANE = UserInfo("jane", "", ("developers", "system:authenticated"))

@@ -7,9 +7,9 @@ from typing import Any
 
 from multidict import CIMultiDict
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.messages import Connection, Request
-from store.client.errors import Unavailable
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.messages import Connection, Request
+from balsa_store.client.errors import Unavailable
 
 NOW_S = 1_700_000_000.0
 

@@ -11,12 +11,16 @@ from pathlib import Path
 import pytest
 import yaml
 
-from certs.kubeconfig import KubeConfig
-from certs.serviceaccount import create_key, load_private_key
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.build import Authentication, AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.oidc import OIDCOptions
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_certs.serviceaccount import create_key, load_private_key
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.build import (
+    Authentication,
+    AuthenticationOptions,
+    build_authenticator,
+)
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.oidc import OIDCOptions
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer
 from tests.control_plane.apiserver.harness import Harness

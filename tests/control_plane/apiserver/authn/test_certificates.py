@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from certs.ca import CertificateAuthority
-from component_base.program.process import FatalError
-from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.x509 import X509Authenticator
+from balsa_base.program.process import FatalError
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
+from balsa_control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.x509 import X509Authenticator
 from tests.certs.hierarchy import SERVER, Issued, issue, needs_openssl
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.harness import Harness

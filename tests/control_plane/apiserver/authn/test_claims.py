@@ -12,17 +12,17 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from control_plane import cel
-from control_plane.apiserver.authn import claim_mapping, external_issuer, oidc
-from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.claim_mapping import CLAIMS, USER, ClaimMapping, Rule, Source
-from control_plane.apiserver.authn.distributed_claims import DistributedClaim, source_of
-from control_plane.apiserver.authn.external_issuer import TokenIssuer
-from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
-from control_plane.apiserver.authn.remote_keys import RemoteKeys
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authn.webhook import WebhookAuthenticator
-from control_plane.apiserver.review_client import ReviewFailed
+from balsa_control_plane import cel
+from balsa_control_plane.apiserver.authn import claim_mapping, external_issuer, oidc
+from balsa_control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
+from balsa_control_plane.apiserver.authn.claim_mapping import CLAIMS, USER, ClaimMapping, Rule, Source
+from balsa_control_plane.apiserver.authn.distributed_claims import DistributedClaim, source_of
+from balsa_control_plane.apiserver.authn.external_issuer import TokenIssuer
+from balsa_control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
+from balsa_control_plane.apiserver.authn.remote_keys import RemoteKeys
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authn.webhook import WebhookAuthenticator
+from balsa_control_plane.apiserver.review_client import ReviewFailed
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.support.tables import Clock, awaited, outcome, parsed
 from tests.support.tokens import sign

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from control_plane.apiserver.authn import configuration
-from control_plane.apiserver.authn.anonymous import AnonymousConfig
-from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.configuration import BadAuthentication, load
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authn import configuration
+from balsa_control_plane.apiserver.authn.anonymous import AnonymousConfig
+from balsa_control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
+from balsa_control_plane.apiserver.authn.configuration import BadAuthentication, load
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.authn.test_claims import DISCOVERY, URL, token, web
 from tests.support.tables import awaited
@@ -135,7 +135,7 @@ def test_64_issuers_are_allowed(web) -> None:
 def test_an_issuer_gets_its_ca(web, monkeypatch) -> None:
     given = []
     monkeypatch.setattr(configuration, "client_context_of", str)
-    monkeypatch.setattr("control_plane.apiserver.authn.external_issuer.client_context_of", given.append)
+    monkeypatch.setattr("balsa_control_plane.apiserver.authn.external_issuer.client_context_of", given.append)
     load(document(issuer({"certificateAuthority": "pem"})))
     assert given == ["pem"]
 

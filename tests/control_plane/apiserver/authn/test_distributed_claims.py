@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.claim_mapping import ClaimMapping, JWTAuthenticator, Source
-from control_plane.apiserver.authn.distributed_claims import source_of
-from control_plane.apiserver.authn.external_issuer import TokenIssuer
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.oidc import OIDCAuthenticator, OIDCOptions
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.claim_mapping import ClaimMapping, JWTAuthenticator, Source
+from balsa_control_plane.apiserver.authn.distributed_claims import source_of
+from balsa_control_plane.apiserver.authn.external_issuer import TokenIssuer
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.oidc import OIDCAuthenticator, OIDCOptions
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer
 from tests.control_plane.apiserver.webhook_server import WebhookServer
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from control_plane.apiserver.authn.external_issuer import ALGORITHMS, TokenIssuer
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.remote_keys import MAX_LOOKUPS, REFRESH_S
+from balsa_control_plane.apiserver.authn.external_issuer import ALGORITHMS, TokenIssuer
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.remote_keys import MAX_LOOKUPS, REFRESH_S
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer, rsa_key
 from tests.control_plane.apiserver.webhook_server import WebhookServer
 from tests.support.tokens import sign

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from certs.ca import CertificateAuthority
+from balsa_certs.ca import CertificateAuthority
 from tests.control_plane.apiserver.harness import Harness, read
 from tests.support.waiting import until
 

@@ -11,16 +11,16 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
-from certs.verification import ClientAuthorities
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.authn.bearer import WEBSOCKET_PREFIX, BearerAuthenticator
-from control_plane.apiserver.authn.front_proxy import extra_headers
-from control_plane.apiserver.authn.impersonation import Impersonation, impersonate, read_headers
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.token_file import TokenFileAuthenticator
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authn.x509 import X509Authenticator
-from control_plane.apiserver.authz.interface import Decision
+from balsa_certs.verification import ClientAuthorities
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.authn.bearer import WEBSOCKET_PREFIX, BearerAuthenticator
+from balsa_control_plane.apiserver.authn.front_proxy import extra_headers
+from balsa_control_plane.apiserver.authn.impersonation import Impersonation, impersonate, read_headers
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.token_file import TokenFileAuthenticator
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authn.x509 import X509Authenticator
+from balsa_control_plane.apiserver.authz.interface import Decision
 from tests.control_plane.apiserver.authn.fakes import request
 from tests.support.tables import Clock, outcome, parsed
 

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.authn.impersonation import Impersonation, impersonate, impersonate_for
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.authn.impersonation import Impersonation, impersonate, impersonate_for
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import request
 from tests.support.tables import awaited
 

@@ -4,10 +4,10 @@ import math
 
 import pytest
 
-from component_base.program import faults
-from control_plane.apiserver.authn import old_tokens
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_base.program import faults
+from balsa_control_plane.apiserver.authn import old_tokens
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.authn.fakes import NOW_S
 from tests.control_plane.apiserver.authn.test_tokens import world  # noqa: F401
 from tests.control_plane.apiserver.local import Local

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.oidc import OIDCAuthenticator, OIDCOptions, user_of
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authn.webhook import WebhookAuthenticator
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.webhook import WebhookAuthorizer
-from control_plane.apiserver.review_client import ReviewClient
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.oidc import OIDCAuthenticator, OIDCOptions, user_of
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authn.webhook import WebhookAuthenticator
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.webhook import WebhookAuthorizer
+from balsa_control_plane.apiserver.review_client import ReviewClient
 from tests.control_plane.apiserver.authn.issuer import CLIENT, Issuer
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer

@@ -8,19 +8,23 @@ from dataclasses import replace
 
 import pytest
 
-from control_plane.api import machines, meta
-from control_plane.apiserver.authn import bearer
-from control_plane.apiserver.authn.anonymous import ANONYMOUS_USER, AnonymousAuthenticator, AnonymousConfig
-from control_plane.apiserver.authn.audiences import ForAPIAudiences
-from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
-from control_plane.apiserver.authn.token_file import (
+from balsa_control_plane.api import machines, meta
+from balsa_control_plane.apiserver.authn import bearer
+from balsa_control_plane.apiserver.authn.anonymous import (
+    ANONYMOUS_USER,
+    AnonymousAuthenticator,
+    AnonymousConfig,
+)
+from balsa_control_plane.apiserver.authn.audiences import ForAPIAudiences
+from balsa_control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
+from balsa_control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
+from balsa_control_plane.apiserver.authn.token_file import (
     MalformedTokenFile,
     TokenFileAuthenticator,
     parse_token_file,
 )
-from control_plane.apiserver.authn.union import UnionAuthenticator, with_authenticated_group
-from control_plane.apiserver.authn.user import UserInfo, service_account
+from balsa_control_plane.apiserver.authn.union import UnionAuthenticator, with_authenticated_group
+from balsa_control_plane.apiserver.authn.user import UserInfo, service_account
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, obj, request
 from tests.support.tables import awaited, outcome, parsed
 

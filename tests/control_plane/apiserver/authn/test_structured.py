@@ -9,12 +9,19 @@ from typing import Any
 import pytest
 import yaml
 
-from control_plane import cel
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.claim_mapping import CLAIMS, USER, ClaimMapping, Rule, Source, user_of
-from control_plane.apiserver.authn.configuration import BadAuthentication, load
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane import cel
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.claim_mapping import (
+    CLAIMS,
+    USER,
+    ClaimMapping,
+    Rule,
+    Source,
+    user_of,
+)
+from balsa_control_plane.apiserver.authn.configuration import BadAuthentication, load
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.authn.test_outside import CLIENT, Issuer
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer

@@ -10,20 +10,20 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from certs.serviceaccount import create_key, key_id, load_private_key
-from control_plane.api import errors, meta
-from control_plane.api.errors import StatusError
-from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, day
-from control_plane.apiserver.authn import oidc_discovery, service_account_tokens
-from control_plane.apiserver.authn import token_claims as rules
-from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
-from control_plane.apiserver.authn.service_account_tokens import ServiceAccountAuthenticator
-from control_plane.apiserver.authn.token_claims import BoundToken, LegacyToken, Reference
-from control_plane.apiserver.authn.token_issuer import TokenIssuer, TokenRequests
-from control_plane.apiserver.authn.token_signatures import TokenSignatures, issuer_of
-from control_plane.apiserver.authn.token_usage import TokenUsage
-from store.client.errors import Unavailable
+from balsa_certs.serviceaccount import create_key, key_id, load_private_key
+from balsa_control_plane.api import errors, meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, day
+from balsa_control_plane.apiserver.authn import oidc_discovery, service_account_tokens
+from balsa_control_plane.apiserver.authn import token_claims as rules
+from balsa_control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
+from balsa_control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
+from balsa_control_plane.apiserver.authn.service_account_tokens import ServiceAccountAuthenticator
+from balsa_control_plane.apiserver.authn.token_claims import BoundToken, LegacyToken, Reference
+from balsa_control_plane.apiserver.authn.token_issuer import TokenIssuer, TokenRequests
+from balsa_control_plane.apiserver.authn.token_signatures import TokenSignatures, issuer_of
+from balsa_control_plane.apiserver.authn.token_usage import TokenUsage
+from balsa_store.client.errors import Unavailable
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, WithoutStore, obj
 from tests.support import builders
 from tests.support.tables import awaited, outcome, parsed

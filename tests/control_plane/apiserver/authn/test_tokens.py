@@ -12,17 +12,21 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from certs.ca import public_pem
-from certs.serviceaccount import create_key, load_private_key
-from control_plane.api import meta
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn import oidc_discovery
-from control_plane.apiserver.authn.bearer import token_of
-from control_plane.apiserver.authn.build import Authentication, AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.interface import Unauthenticated
-from control_plane.apiserver.authn.token_file import MalformedTokenFile, parse_token_file
-from control_plane.apiserver.authn.token_signatures import TokenSignatures
+from balsa_certs.ca import public_pem
+from balsa_certs.serviceaccount import create_key, load_private_key
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn import oidc_discovery
+from balsa_control_plane.apiserver.authn.bearer import token_of
+from balsa_control_plane.apiserver.authn.build import (
+    Authentication,
+    AuthenticationOptions,
+    build_authenticator,
+)
+from balsa_control_plane.apiserver.authn.interface import Unauthenticated
+from balsa_control_plane.apiserver.authn.token_file import MalformedTokenFile, parse_token_file
+from balsa_control_plane.apiserver.authn.token_signatures import TokenSignatures
 from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, obj, request
 from tests.support.tokens import sign
 

@@ -7,14 +7,14 @@ from typing import Any, ClassVar
 
 import pytest
 
-from control_plane.api import errors
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.bootstrap import policy
-from control_plane.apiserver.authz.bootstrap.reconcile import ensure, ensure_default_policy, extended
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
-from control_plane.apiserver.authz.rules import uncovered
+from balsa_control_plane.api import errors
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.bootstrap import policy
+from balsa_control_plane.apiserver.authz.bootstrap.reconcile import ensure, ensure_default_policy, extended
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
+from balsa_control_plane.apiserver.authz.rules import uncovered
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 
 

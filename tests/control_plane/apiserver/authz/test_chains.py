@@ -7,19 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.build import (
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.build import (
     UnknownMode,
     WebhookOptions,
     build_authorizer,
     build_structured,
 )
-from control_plane.apiserver.authz.conditions import MatchConditions, compiled
-from control_plane.apiserver.authz.configuration import BadAuthorization, WebhookSettings, load
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.webhook import WebhookAuthorizer, review_of
-from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
+from balsa_control_plane.apiserver.authz.conditions import MatchConditions, compiled
+from balsa_control_plane.apiserver.authz.configuration import BadAuthorization, WebhookSettings, load
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.webhook import WebhookAuthorizer, review_of
+from balsa_control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.control_plane.apiserver.authz.test_escalation import ANN, PODS, SECRETS, cluster, role
 from tests.support.tables import Clock, parsed

@@ -6,16 +6,16 @@ from contextlib import nullcontext
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz import rules
-from control_plane.apiserver.authz.bootstrap.policy import rule
-from control_plane.apiserver.authz.build import build_authorizer
-from control_plane.apiserver.authz.escalation import EscalationCheck
-from control_plane.apiserver.authz.forbidden import forbidden_error
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate, build_policy
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz import rules
+from balsa_control_plane.apiserver.authz.bootstrap.policy import rule
+from balsa_control_plane.apiserver.authz.build import build_authorizer
+from balsa_control_plane.apiserver.authz.escalation import EscalationCheck
+from balsa_control_plane.apiserver.authz.forbidden import forbidden_error
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate, build_policy
 from tests.control_plane.apiserver.admission.helpers import dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support.tables import awaited, parsed

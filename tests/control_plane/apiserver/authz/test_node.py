@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.bootstrap.policy import node_rules
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.node import NodeAuthorizer
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.bootstrap.policy import node_rules
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.node import NodeAuthorizer
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 
 NODE = UserInfo("system:node:n1", groups=("system:nodes", "system:authenticated"))

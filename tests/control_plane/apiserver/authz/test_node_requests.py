@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import pod_references
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.node import NodeAuthorizer, node_name_of
+from balsa_control_plane.api import pod_references
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.node import NodeAuthorizer, node_name_of
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.support import builders
 from tests.support.tables import parsed

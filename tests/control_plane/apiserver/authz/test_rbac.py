@@ -6,14 +6,14 @@ from unittest.mock import patch
 
 import pytest
 
-from control_plane.api import selectors
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.build import Authorization, UnknownMode, build_authorizer
-from control_plane.apiserver.authz.forbidden import forbidden_error
-from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate
+from balsa_control_plane.api import selectors
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.build import Authorization, UnknownMode, build_authorizer
+from balsa_control_plane.apiserver.authz.forbidden import forbidden_error
+from balsa_control_plane.apiserver.authz.interface import Attributes, Decision
+from balsa_control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.control_plane.apiserver.authz.test_rules import rule
 

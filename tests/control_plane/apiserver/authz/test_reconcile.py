@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from control_plane.api import errors, names
-from control_plane.apiserver.authz.bootstrap import policy, reconcile
-from control_plane.apiserver.authz.bootstrap.policy import rule
+from balsa_control_plane.api import errors, names
+from balsa_control_plane.apiserver.authz.bootstrap import policy, reconcile
+from balsa_control_plane.apiserver.authz.bootstrap.policy import rule
 from tests.support.tables import parsed
 
 METADATA = {"name": "a", "labels": {"k": "default"}, "annotations": {policy.AUTO_UPDATE: "true"}}

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.interface import Attributes
-from control_plane.apiserver.authz.rules import break_down, compacted, describe, rule_allows, uncovered
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.interface import Attributes
+from balsa_control_plane.apiserver.authz.rules import break_down, compacted, describe, rule_allows, uncovered
 
 ANN = UserInfo("ann")
 

@@ -11,13 +11,13 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
-from certs.kubeconfig import KubeConfig
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.authz.conditions import MatchConditions, compiled
-from control_plane.apiserver.authz.configuration import BadAuthorization, load
-from control_plane.apiserver.authz.interface import Attributes
-from control_plane.apiserver.authz.webhook import ConditionsFailed, review_of
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.authz.conditions import MatchConditions, compiled
+from balsa_control_plane.apiserver.authz.configuration import BadAuthorization, load
+from balsa_control_plane.apiserver.authz.interface import Attributes
+from balsa_control_plane.apiserver.authz.webhook import ConditionsFailed, review_of
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
 from tests.support.waiting import until

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.converter import HOST_AND_PORT, HOST_PORT, Converter, plain
 from tests.control_plane.apiserver.crd.samples import definition
 from tests.control_plane.apiserver.harness import Harness

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.samples import spec_schema
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 
 _numbers = itertools.count(1)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.samples import spec_schema, with_schema
 from tests.control_plane.apiserver.harness import Harness

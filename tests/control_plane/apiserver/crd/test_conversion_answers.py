@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from control_plane.apiserver.crd.webhook import Refused, checked, read_answer
+from balsa_control_plane.apiserver.crd.webhook import Refused, checked, read_answer
 
 OLD = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "a", "labels": {"a": "b"}}}
 RESPONSE = {"uid": "u", "result": {"status": "Success"}, "convertedObjects": [OLD]}

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.crd import cel_checks
-from control_plane.apiserver.crd.costs import Sizes
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.crd import cel_checks
+from balsa_control_plane.apiserver.crd.costs import Sizes
 from tests.control_plane.apiserver.crd.samples import spec_schema
 
 REQUEST = 3 * 1024 * 1024

@@ -6,9 +6,9 @@ from base64 import b64encode
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
-from control_plane.apiserver.crd import definition as rules
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.crd import definition as rules
 from tests.control_plane.apiserver.crd.samples import definition, spec_schema, version, with_schema
 
 URL = {"url": "https://example.com/convert"}

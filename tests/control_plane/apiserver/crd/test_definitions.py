@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import defaults
-from control_plane.api.meta import Object
-from control_plane.api.registry import Registry
-from control_plane.api.strategy import strategy_for
-from control_plane.api.validation import validate_create, validate_update
-from control_plane.apiserver.crd import definition as rules
+from balsa_control_plane.api import defaults
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.api.strategy import strategy_for
+from balsa_control_plane.api.validation import validate_create, validate_update
+from balsa_control_plane.apiserver.crd import definition as rules
 from tests.control_plane.apiserver.crd.samples import definition, spec_schema, version, with_schema
 
 RESOURCE = Registry.builtin().find("apiextensions.k8s.io", "customresourcedefinitions")
@@ -400,7 +400,7 @@ def test_what_cannot_be_changed() -> None:
 
 
 def test_the_patterns_of_a_definition_have_a_bound_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.api.patterns._MAX_STEPS", 5000)
+    monkeypatch.setattr("balsa_control_plane.api.patterns._MAX_STEPS", 5000)
     fields = {name: {"type": "string", "pattern": rf"\pL|{name}"} for name in "abcdefgh"}
     [error] = found(with_schema(spec_schema(fields)))
     assert "take too long to compile" in error

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver.crd.jsonpath import JSONPathError, find, simple_path
+from balsa_control_plane.apiserver.crd.jsonpath import JSONPathError, find, simple_path
 from tests.support.tables import outcome
 
 OBJECT = {

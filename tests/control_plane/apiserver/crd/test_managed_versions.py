@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.converter import Converter, obj, paths
 from tests.control_plane.apiserver.crd.samples import definition, version

@@ -8,15 +8,15 @@ from typing import Any
 import orjson
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.registry import Registry, Resource
-from control_plane.apiserver.crd.controller import Controller
-from control_plane.apiserver.crd.follower import Follower
-from control_plane.apiserver.crd.openapi import CustomDocuments
-from control_plane.apiserver.crd.schemas import InUse, Source
-from control_plane.apiserver.crd.served import Served
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.registry import Registry, Resource
+from balsa_control_plane.apiserver.crd.controller import Controller
+from balsa_control_plane.apiserver.crd.follower import Follower
+from balsa_control_plane.apiserver.crd.openapi import CustomDocuments
+from balsa_control_plane.apiserver.crd.schemas import InUse, Source
+from balsa_control_plane.apiserver.crd.served import Served
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
 from tests.control_plane.apiserver.crd.samples import definition
 from tests.support.waiting import stretched
 
@@ -72,7 +72,9 @@ def named(number: int) -> Object:
 
 
 async def test_a_definition_is_taken_in_without_a_look_at_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.apiserver.watch_cache.cache.DECODED_MAX_BYTES", 0)  # nothing is kept
+    monkeypatch.setattr(
+        "balsa_control_plane.apiserver.watch_cache.cache.DECODED_MAX_BYTES", 0
+    )  # nothing is kept
     store, documents = Store(), CustomDocuments()
     core: Any = store
     served = asyncio.Queue[str]()
@@ -102,7 +104,7 @@ async def test_a_definition_is_taken_in_without_a_look_at_the_others(monkeypatch
 
 
 async def test_a_cancelled_request_leaves_no_definition_unserved(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.apiserver.turns.Turns.spend", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr("balsa_control_plane.apiserver.turns.Turns.spend", lambda *_: asyncio.sleep(0))
     store: Any = Store()
     names = []
     for made in map(named, range(3)):

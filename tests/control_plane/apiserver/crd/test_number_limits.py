@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver.crd import number_rules
-from control_plane.apiserver.crd.numbers import shorten
-from control_plane.apiserver.crd.validate import validate
+from balsa_control_plane.apiserver.crd import number_rules
+from balsa_control_plane.apiserver.crd.numbers import shorten
+from balsa_control_plane.apiserver.crd.validate import validate
 from tests.support.tables import parsed
 
 INTEGER, NUMBER = {"type": "integer"}, {"type": "number"}

@@ -7,9 +7,9 @@ import json
 
 import pytest
 
-from control_plane.api import meta
-from control_plane.apiserver.crd.webhook import ConversionWebhook
-from control_plane.apiserver.storage.objects import Objects
+from balsa_control_plane.api import meta
+from balsa_control_plane.apiserver.crd.webhook import ConversionWebhook
+from balsa_control_plane.apiserver.storage.objects import Objects
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.races import (
     CRD,

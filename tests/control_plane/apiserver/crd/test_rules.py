@@ -7,10 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.crd import correlation, rules
-from control_plane.apiserver.crd.rules import Rules
-from control_plane.cel.budget import OUT_OF_BUDGET
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.crd import correlation, rules
+from balsa_control_plane.apiserver.crd.rules import Rules
+from balsa_control_plane.cel.budget import OUT_OF_BUDGET
 from tests.control_plane.apiserver.crd.samples import spec_schema
 
 LAST = "no further validation rules will be run"

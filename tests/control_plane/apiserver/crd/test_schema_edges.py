@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.openapi import custom_schema
-from control_plane.apiserver.crd import definition as rules
+from balsa_control_plane.api.openapi import custom_schema
+from balsa_control_plane.apiserver.crd import definition as rules
 from tests.control_plane.api.samples import resource
 from tests.control_plane.apiserver.crd.samples import definition, spec_schema, version, with_schema
 from tests.control_plane.apiserver.crd.test_definition_details import named

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.api.schema import from_openapi
-from control_plane.apiserver.crd import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.schema import from_openapi
+from balsa_control_plane.apiserver.crd import (
     cel_checks,
     defaulting,
     listtypes,
@@ -19,8 +19,8 @@ from control_plane.apiserver.crd import (
     structural,
     validate,
 )
-from control_plane.apiserver.crd.schemas import Parsed
-from control_plane.apiserver.patch.apply import declared
+from balsa_control_plane.apiserver.crd.schemas import Parsed
+from balsa_control_plane.apiserver.patch.apply import declared
 
 SCALARS = {
     "string": ["", "a", "ab", "abc", "2026-01-01"],

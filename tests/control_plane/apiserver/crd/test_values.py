@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import formats
-from control_plane.api.meta import Object
-from control_plane.apiserver.crd import defaulting, jsonpath, listtypes, number_rules, validate
-from control_plane.apiserver.crd.columns import Columns
-from control_plane.apiserver.crd.prune import prune
+from balsa_control_plane.api import formats
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.crd import defaulting, jsonpath, listtypes, number_rules, validate
+from balsa_control_plane.apiserver.crd.columns import Columns
+from balsa_control_plane.apiserver.crd.prune import prune
 
 VALUES: list[tuple[Any, Object, list[str]]] = [
     (1, {"type": "integer"}, []),

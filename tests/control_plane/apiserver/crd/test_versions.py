@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from control_plane.api.meta import Object
+from balsa_control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.conftest import DEFINITIONS, Custom
 from tests.control_plane.apiserver.crd.converter import Converter, obj, paths
 from tests.control_plane.apiserver.crd.samples import definition, version

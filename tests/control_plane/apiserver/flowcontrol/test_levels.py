@@ -7,25 +7,25 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import flowcontrol as bootstrap
-from control_plane.api.meta import Object
-from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.flowcontrol.allocation import SeatDemand, allocate
-from control_plane.apiserver.flowcontrol.controller import with_condition
-from control_plane.apiserver.flowcontrol.demand import DemandStats, Integrator
-from control_plane.apiserver.flowcontrol.estimate import Watches, Work, list_work, write_work
-from control_plane.apiserver.flowcontrol.fairness import Fairness
-from control_plane.apiserver.flowcontrol.levels import Levels
-from control_plane.apiserver.flowcontrol.maintenance import updated
-from control_plane.apiserver.flowcontrol.matching import distinguisher, matcher
-from control_plane.apiserver.flowcontrol.queueset import State, Ticket
-from control_plane.apiserver.flowcontrol.retry_after import MAX_RETRY_AFTER_S, RetryAfter
-from control_plane.apiserver.flowcontrol.tallies import Tally
-from control_plane.apiserver.limits import InFlight
-from control_plane.apiserver.routes import RequestInfo, request_info
-from control_plane.apiserver.storage import codec
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.api import flowcontrol as bootstrap
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.authn.user import UserInfo
+from balsa_control_plane.apiserver.flowcontrol.allocation import SeatDemand, allocate
+from balsa_control_plane.apiserver.flowcontrol.controller import with_condition
+from balsa_control_plane.apiserver.flowcontrol.demand import DemandStats, Integrator
+from balsa_control_plane.apiserver.flowcontrol.estimate import Watches, Work, list_work, write_work
+from balsa_control_plane.apiserver.flowcontrol.fairness import Fairness
+from balsa_control_plane.apiserver.flowcontrol.levels import Levels
+from balsa_control_plane.apiserver.flowcontrol.maintenance import updated
+from balsa_control_plane.apiserver.flowcontrol.matching import distinguisher, matcher
+from balsa_control_plane.apiserver.flowcontrol.queueset import State, Ticket
+from balsa_control_plane.apiserver.flowcontrol.retry_after import MAX_RETRY_AFTER_S, RetryAfter
+from balsa_control_plane.apiserver.flowcontrol.tallies import Tally
+from balsa_control_plane.apiserver.limits import InFlight
+from balsa_control_plane.apiserver.routes import RequestInfo, request_info
+from balsa_control_plane.apiserver.storage import codec
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
 
 MANDATORY = {each["metadata"]["name"]: each for each in bootstrap.mandatory_levels()}
 NODE = UserInfo("system:node:a", "", ("system:nodes", "system:authenticated"))

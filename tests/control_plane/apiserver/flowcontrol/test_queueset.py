@@ -6,10 +6,10 @@ from collections import Counter
 
 import pytest
 
-from control_plane.api.flowcontrol import MAX_ENTROPY_BITS, entropy_bits
-from control_plane.apiserver.flowcontrol.queueset import NO_QUEUES, UNLIMITED, QueueSet, State, Ticket
-from control_plane.apiserver.flowcontrol.shuffle import deal, flow_hash
-from control_plane.apiserver.flowcontrol.tallies import Tally
+from balsa_control_plane.api.flowcontrol import MAX_ENTROPY_BITS, entropy_bits
+from balsa_control_plane.apiserver.flowcontrol.queueset import NO_QUEUES, UNLIMITED, QueueSet, State, Ticket
+from balsa_control_plane.apiserver.flowcontrol.shuffle import deal, flow_hash
+from balsa_control_plane.apiserver.flowcontrol.tallies import Tally
 
 
 def ticket(seats: int = 1, final: int = 0, linger_s: float = 0.0) -> Ticket:

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.flowcontrol.allocation import SeatDemand, allocate
-from control_plane.apiserver.flowcontrol.demand import DemandStats, Integrator
-from control_plane.apiserver.flowcontrol.estimate import Estimator, Watches, Work, write_work
-from control_plane.apiserver.flowcontrol.retry_after import RetryAfter
-from control_plane.apiserver.flowcontrol.shuffle import deal
+from balsa_control_plane.apiserver.flowcontrol.allocation import SeatDemand, allocate
+from balsa_control_plane.apiserver.flowcontrol.demand import DemandStats, Integrator
+from balsa_control_plane.apiserver.flowcontrol.estimate import Estimator, Watches, Work, write_work
+from balsa_control_plane.apiserver.flowcontrol.retry_after import RetryAfter
+from balsa_control_plane.apiserver.flowcontrol.shuffle import deal
 
 NEXT_PAGE = {"continue": "token"}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver.flowcontrol.levels import Broken, Level, Levels
+from balsa_control_plane.apiserver.flowcontrol.levels import Broken, Level, Levels
 from tests.support.tables import outcome, parsed
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver.flowcontrol.queueset import (
+from balsa_control_plane.apiserver.flowcontrol.queueset import (
     EXPECTED_SERVICE_S,
     NO_QUEUES,
     UNLIMITED,
@@ -12,7 +12,7 @@ from control_plane.apiserver.flowcontrol.queueset import (
     State,
     Ticket,
 )
-from control_plane.apiserver.flowcontrol.tallies import Tally
+from balsa_control_plane.apiserver.flowcontrol.tallies import Tally
 
 
 class Level:

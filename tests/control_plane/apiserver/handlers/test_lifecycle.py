@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.registry import Registry
-from control_plane.api.strategy import Strategy, strategy_for
-from control_plane.apiserver.handlers import lifecycle
-from control_plane.apiserver.handlers.options import BACKGROUND, FOREGROUND, ORPHAN, DeleteOptions
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.api.strategy import Strategy, strategy_for
+from balsa_control_plane.apiserver.handlers import lifecycle
+from balsa_control_plane.apiserver.handlers.options import BACKGROUND, FOREGROUND, ORPHAN, DeleteOptions
 
 NOW_S = 1_700_000_000.0
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.apiserver.handlers import lifecycle
+from balsa_control_plane.apiserver.handlers import lifecycle
 from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.preparation import Answer
 from tests.control_plane.apiserver.races import replica_of

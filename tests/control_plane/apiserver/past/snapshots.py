@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from store.api import snapshot_file
-from store.api.etcd_buckets import EtcdView
-from store.api.leases import LeaseKeeper
-from store.api.machine import StoreMachine
-from store.mvcc.messages import DeleteRangeRequest, PutRequest
+from balsa_store.backup import snapshot_file
+from balsa_store.backup.etcd_buckets import EtcdView
+from balsa_store.mvcc.messages import DeleteRangeRequest, PutRequest
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from control_plane.apiserver.past.client import PastClient
-from store.client.errors import InvalidArgument
-from store.client.types import Op
+from balsa_control_plane.apiserver.past.client import PastClient
+from balsa_store.client.errors import InvalidArgument
+from balsa_store.client.types import Op
 
 
 async def test_it_refuses_transactions_and_leases():

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from control_plane.apiserver.past import main
+from balsa_control_plane.apiserver.past import main
 
 
 @pytest.mark.parametrize(("days", "ends"), [(1, False), (8, True), (-1, True)])

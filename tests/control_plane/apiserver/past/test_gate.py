@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver.messages import Connection, Request
-from control_plane.apiserver.past.gate import refusal
-from control_plane.apiserver.routes import request_info
+from balsa_control_plane.apiserver.messages import Connection, Request
+from balsa_control_plane.apiserver.past.gate import refusal
+from balsa_control_plane.apiserver.routes import request_info
 
 PODS = "/api/v1/namespaces/default/pods"
 

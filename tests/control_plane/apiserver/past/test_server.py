@@ -13,11 +13,11 @@ import aiohttp
 import msgpack
 import pytest
 
-from certs.kubeconfig import KubeConfig
-from component_base.program.process import FatalError, Lifecycle
-from control_plane.apiserver.past import main, readers
-from control_plane.apiserver.past.state import UnreadableState
-from control_plane.journal.catch_up import short_address
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.apiserver.past import main, readers
+from balsa_control_plane.apiserver.past.state import UnreadableState
+from balsa_control_plane.journal.catch_up import short_address
 from tests.control_plane.apiserver.local import Local
 from tests.support.tables import outcome
 

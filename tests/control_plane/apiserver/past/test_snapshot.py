@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from control_plane.apiserver.past.snapshot import SnapshotState
-from control_plane.apiserver.past.state import UnreadableState
+from balsa_control_plane.apiserver.past.snapshot import SnapshotState
+from balsa_control_plane.apiserver.past.state import UnreadableState
 from tests.control_plane.apiserver.past import snapshots
 
 PODS = b"/registry/pods/"

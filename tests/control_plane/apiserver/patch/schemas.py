@@ -7,7 +7,7 @@ import json
 from importlib import resources
 from typing import Any
 
-from control_plane.apiserver.patch import OpenAPIPatchSchema
+from balsa_control_plane.apiserver.patch import OpenAPIPatchSchema
 
 
 @functools.cache

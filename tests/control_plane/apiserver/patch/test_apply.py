@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.api.schema import Node, lookup
-from control_plane.apiserver.handlers.apply import read
-from control_plane.apiserver.patch.apply import apply
-from control_plane.apiserver.patch.apply.fields import (
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.schema import Node, lookup
+from balsa_control_plane.apiserver.handlers.apply import read
+from balsa_control_plane.apiserver.patch.apply import apply
+from balsa_control_plane.apiserver.patch.apply.fields import (
     flatten,
     flatten_differences,
     from_fields_v1,

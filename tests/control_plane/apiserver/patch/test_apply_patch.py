@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.patch import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, apply_patch
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.patch import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, apply_patch
 from tests.control_plane.apiserver.patch.schemas import ITEM
 
 CURRENT = {"name": "x", "keyed": [{"name": "a", "value": "1"}]}

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.apiserver.patch import json_patch
-from control_plane.apiserver.patch.errors import MalformedPatch, PatchDoesNotApply, PatchTooLarge
-from control_plane.apiserver.patch.json_patch import MAX_OPERATIONS, apply_json_patch
+from balsa_control_plane.apiserver.patch import json_patch
+from balsa_control_plane.apiserver.patch.errors import MalformedPatch, PatchDoesNotApply, PatchTooLarge
+from balsa_control_plane.apiserver.patch.json_patch import MAX_OPERATIONS, apply_json_patch
 
 
 def op(kind: str, path: str, **more: Any) -> dict[str, Any]:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from control_plane.apiserver.patch.apply.last_applied import ANNOTATION
+from balsa_control_plane.apiserver.patch.apply.last_applied import ANNOTATION
 from tests.control_plane.apiserver.crd import samples
 from tests.control_plane.apiserver.local import Local
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.apiserver.patch.merge_patch import apply_merge_patch
+from balsa_control_plane.apiserver.patch.merge_patch import apply_merge_patch
 
 
 @pytest.mark.parametrize(

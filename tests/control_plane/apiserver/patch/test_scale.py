@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from control_plane.apiserver.patch.apply import scale
+from balsa_control_plane.apiserver.patch.apply import scale
 
 
 def test_an_applier_of_the_scale_is_sorted_before_the_updaters() -> None:

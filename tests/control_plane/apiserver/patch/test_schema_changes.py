@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.api.schema import Node, from_openapi
-from control_plane.apiserver.patch.apply import apply, track, trees
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.schema import Node, from_openapi
+from balsa_control_plane.apiserver.patch.apply import apply, track, trees
 from tests.control_plane.apiserver.patch.drive import drive
 
 T1, T2 = "2024-01-01T00:00:00Z", "2024-01-02T00:00:00Z"

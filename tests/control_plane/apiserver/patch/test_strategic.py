@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.apiserver.patch.errors import PatchError
-from control_plane.apiserver.patch.strategic import apply_strategic_merge_patch
+from balsa_control_plane.apiserver.patch.errors import PatchError
+from balsa_control_plane.apiserver.patch.strategic import apply_strategic_merge_patch
 from tests.control_plane.apiserver.patch.schemas import ITEM, kubernetes
 
 a, b, c, d = ({"name": name} for name in "abcd")

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api.errors import StatusError
-from control_plane.api.meta import Object
-from control_plane.api.schema import Node, from_openapi, lookup
-from control_plane.apiserver.patch.apply import apply, declared, track, track_create, trees
-from control_plane.apiserver.patch.apply.fields import flatten, from_fields_v1, show
-from control_plane.apiserver.patch.apply.tracking import MAX_UPDATE_MANAGERS
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.schema import Node, from_openapi, lookup
+from balsa_control_plane.apiserver.patch.apply import apply, declared, track, track_create, trees
+from balsa_control_plane.apiserver.patch.apply.fields import flatten, from_fields_v1, show
+from balsa_control_plane.apiserver.patch.apply.tracking import MAX_UPDATE_MANAGERS
 from tests.control_plane.apiserver.patch.drive import drive
 
 T1, T2 = "2024-01-01T00:00:00Z", "2024-01-02T00:00:00Z"

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.services import repair
-from control_plane.apiserver.services.allocator import ALLOCATOR, MANAGED_BY, PORT_PREFIX
-from control_plane.apiserver.services.ranges import PortRange
-from control_plane.apiserver.storage import codec
-from store.client import StoreClient
-from store.client.types import prefix_end
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.services import repair
+from balsa_control_plane.apiserver.services.allocator import ALLOCATOR, MANAGED_BY, PORT_PREFIX
+from balsa_control_plane.apiserver.services.ranges import PortRange
+from balsa_control_plane.apiserver.storage import codec
+from balsa_store.client import StoreClient
+from balsa_store.client.types import prefix_end
 from tests.control_plane.apiserver.local import Local
 
 SERVICES = "/api/v1/namespaces/default/services"

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.apiserver.services.ranges import (
+from balsa_control_plane.apiserver.services.ranges import (
     Exhausted,
     PortRange,
     choose_address,

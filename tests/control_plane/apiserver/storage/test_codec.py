@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.api import protobuf
-from control_plane.apiserver.storage import codec
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.apiserver.storage import codec
 from tests.support import builders
 
 OBJECT = {

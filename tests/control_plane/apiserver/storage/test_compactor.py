@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.storage.compactor import KEY, Compactor, Horizon, Seen
-from store.client.errors import Compacted
-from store.client.types import Compare, KeyValue, Operation, PutResponse, RangeResponse, TxnResponse
+from balsa_control_plane.apiserver.storage.compactor import KEY, Compactor, Horizon, Seen
+from balsa_store.client.errors import Compacted
+from balsa_store.client.types import Compare, KeyValue, Operation, PutResponse, RangeResponse, TxnResponse
 from tests.control_plane.apiserver.local import Local
 
 PATH = "/api/v1/namespaces/default/configmaps"

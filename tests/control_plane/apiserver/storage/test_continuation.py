@@ -7,8 +7,8 @@ import base64
 import orjson
 import pytest
 
-from control_plane.api.errors import StatusError
-from control_plane.apiserver.storage import continuation
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.apiserver.storage import continuation
 
 
 def test_a_token_says_the_revision_and_the_next_item() -> None:

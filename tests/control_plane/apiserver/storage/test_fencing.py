@@ -8,10 +8,10 @@ import json
 import pytest
 from aiohttp import web
 
-from certs import tls
-from control_plane.api import fencing_token
-from control_plane.apiserver.storage import fencing
-from store.client.types import KeyValue, RangeResponse, TxnResponse
+from balsa_certs import tls
+from balsa_control_plane.api import fencing_token
+from balsa_control_plane.apiserver.storage import fencing
+from balsa_store.client.types import KeyValue, RangeResponse, TxnResponse
 from tests.control_plane.apiserver.local import Local
 from tests.support import builders
 from tests.support.ports import free_port

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.api import resources
-from control_plane.api.registry import Registry
-from control_plane.apiserver.storage import keys, prefix
+from balsa_control_plane.api import resources
+from balsa_control_plane.api.registry import Registry
+from balsa_control_plane.apiserver.storage import keys, prefix
 
 PLACES = """
     configmaps                                                      /registry/configmaps/ns/a

@@ -7,11 +7,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from control_plane.apiserver import metrics
-from control_plane.apiserver.storage.measuring import measured
-from control_plane.apiserver.tracing.context import Span, entered
-from store.client.errors import Unavailable
-from store.client.transport import EXTRA_HEADERS
+from balsa_control_plane.apiserver import metrics
+from balsa_control_plane.apiserver.storage.measuring import measured
+from balsa_control_plane.apiserver.tracing.context import Span, entered
+from balsa_store.client.errors import Unavailable
+from balsa_store.client.transport import EXTRA_HEADERS
 
 KEY = b"/registry/deployments/default/a"
 LABELS = ("update", "apps", "deployments")
@@ -59,7 +59,9 @@ async def test_requests_and_failures_are_counted() -> None:
 
 async def test_the_time_of_a_request_is_observed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(metrics.STORE_DURATIONS, "values", {})
-    monkeypatch.setattr("control_plane.apiserver.storage.measuring._known", {})
-    monkeypatch.setattr("control_plane.apiserver.storage.measuring.perf_counter", iter([1.5, 4.0]).__next__)
+    monkeypatch.setattr("balsa_control_plane.apiserver.storage.measuring._known", {})
+    monkeypatch.setattr(
+        "balsa_control_plane.apiserver.storage.measuring.perf_counter", iter([1.5, 4.0]).__next__
+    )
     await measured("update", KEY, sent())
     assert metrics.STORE_DURATIONS.values[LABELS].total == 2.5

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.storage import keys, migration
-from control_plane.apiserver.storage.encryption.client import EncryptingClient, Values
-from control_plane.apiserver.storage.encryption.providers import AesGcm, Identity, Provider
-from control_plane.apiserver.storage.encryption.transformer import Scope, Transformer, Transformers
-from store.client import types as t
-from store.client.client import StoreClient
-from store.client.errors import OutcomeUnknown
-from store.client.types import prefix_end
+from balsa_control_plane.apiserver.storage import keys, migration
+from balsa_control_plane.apiserver.storage.encryption.client import EncryptingClient, Values
+from balsa_control_plane.apiserver.storage.encryption.providers import AesGcm, Identity, Provider
+from balsa_control_plane.apiserver.storage.encryption.transformer import Scope, Transformer, Transformers
+from balsa_store.client import types as t
+from balsa_store.client.client import StoreClient
+from balsa_store.client.errors import OutcomeUnknown
+from balsa_store.client.types import prefix_end
 from tests.store.members import Cluster, running_cluster
 from tests.store.tls_files import TlsFiles
 

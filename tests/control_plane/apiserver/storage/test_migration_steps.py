@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from control_plane.apiserver.storage import migration
-from store.client import KeyValue, StoreClient
-from store.client.errors import LeaseNotFound
-from store.client.types import Op
+from balsa_control_plane.apiserver.storage import migration
+from balsa_store.client import KeyValue, StoreClient
+from balsa_store.client.errors import LeaseNotFound
+from balsa_store.client.types import Op
 from tests.store.in_memory import MemoryStore
 
 OLD, NEW = "/registry/core/configmaps/ns/", "/registry/configmaps/ns/"

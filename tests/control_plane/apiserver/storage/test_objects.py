@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.registry import Registry, Resource
-from control_plane.apiserver import metrics
-from control_plane.apiserver.storage.leases import MAX_KEYS_PER_LEASE, EventLeases
-from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Objects, with_parents
-from control_plane.apiserver.storage.parents import Parent
-from store.client import StoreClient
-from store.client.errors import LeaseNotFound
-from store.client.types import (
+from balsa_control_plane.api.registry import Registry, Resource
+from balsa_control_plane.apiserver import metrics
+from balsa_control_plane.apiserver.storage.leases import MAX_KEYS_PER_LEASE, EventLeases
+from balsa_control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Objects, with_parents
+from balsa_control_plane.apiserver.storage.parents import Parent
+from balsa_store.client import StoreClient
+from balsa_store.client.errors import LeaseNotFound
+from balsa_store.client.types import (
     Compare,
     DeleteOp,
     KeyValue,

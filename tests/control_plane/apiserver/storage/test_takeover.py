@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from control_plane.api import protobuf
-from control_plane.api.meta import Object
-from control_plane.apiserver.services.repair import with_ports
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.services.repair import with_ports
 from tests.control_plane.apiserver.local import Local
 
 PORTS = "/registry/ranges/servicenodeports"

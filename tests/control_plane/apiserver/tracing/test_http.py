@@ -15,10 +15,10 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
     ExportTraceServiceResponse,
 )
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.routes import request_info
-from control_plane.apiserver.tracing.configuration import BadTracing, TracingConfiguration, parse
-from control_plane.apiserver.tracing.export import span_name
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.routes import request_info
+from balsa_control_plane.apiserver.tracing.configuration import BadTracing, TracingConfiguration, parse
+from balsa_control_plane.apiserver.tracing.export import span_name
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.webhook_server import WebhookServer

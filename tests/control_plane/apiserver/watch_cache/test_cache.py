@@ -9,11 +9,11 @@ import zlib
 
 import pytest
 
-from control_plane.apiserver.storage import codec
-from control_plane.apiserver.watch_cache import cache as module
-from control_plane.apiserver.watch_cache import packing
-from control_plane.apiserver.watch_cache.cache import Lagged, ResourceCache, TooOld
-from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry
+from balsa_control_plane.apiserver.storage import codec
+from balsa_control_plane.apiserver.watch_cache import cache as module
+from balsa_control_plane.apiserver.watch_cache import packing
+from balsa_control_plane.apiserver.watch_cache.cache import Lagged, ResourceCache, TooOld
+from balsa_control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry
 
 
 def entry(name: str, revision: int, **labels: str) -> Entry:

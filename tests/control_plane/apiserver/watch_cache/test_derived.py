@@ -4,9 +4,9 @@ from typing import Any
 
 import orjson
 
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.derived import Derived
-from control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.derived import Derived
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
 
 
 def put(cache: ResourceCache, name: str, revision: int) -> None:

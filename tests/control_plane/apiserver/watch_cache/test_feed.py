@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.apiserver.watch_cache.feed import honest_progress
+from balsa_control_plane.apiserver.watch_cache.feed import honest_progress
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from control_plane.api.strategy.fields import field_paths, field_values
-from control_plane.apiserver.watch_cache.entry import Entry
-from control_plane.apiserver.watch_cache.fields import Fields
+from balsa_control_plane.api.strategy.fields import field_paths, field_values
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.apiserver.watch_cache.fields import Fields
 from tests.control_plane.api.samples import resource
 
 KINDS = ["pods", "events", "secrets", "nodes", "jobs.batch", "configmaps"]

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.apiserver.watch_cache.feed import Feed
-from control_plane.apiserver.watch_cache.freshness import Freshness
-from store.client import Unavailable
+from balsa_control_plane.apiserver.watch_cache.feed import Feed
+from balsa_control_plane.apiserver.watch_cache.freshness import Freshness
+from balsa_store.client import Unavailable
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from control_plane.apiserver.watch_cache import messages
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.apiserver.watch_cache import messages
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
 
 
 def test_a_message_is_kept_until_its_object_changes_and_only_within_the_bound(monkeypatch):

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from control_plane.apiserver.storage import keys
-from control_plane.apiserver.watch_cache import replay
-from control_plane.apiserver.watch_cache.cache import TooOld
-from control_plane.apiserver.watch_cache.entry import Entry
-from store.client import KeyValue
+from balsa_control_plane.apiserver.storage import keys
+from balsa_control_plane.apiserver.watch_cache import replay
+from balsa_control_plane.apiserver.watch_cache.cache import TooOld
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
+from balsa_store.client import KeyValue
 
 POD = b"/registry/pods/default/a"
 UNTIL = 5

@@ -7,10 +7,10 @@ import asyncio
 import orjson
 import pytest
 
-from control_plane.api.selectors import parse_labels
-from control_plane.apiserver.watch_cache.cache import ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
-from control_plane.apiserver.watch_cache.topics import of_name
+from balsa_control_plane.api.selectors import parse_labels
+from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.apiserver.watch_cache.topics import of_name
 from tests.control_plane.virtual_clock import settle
 
 read = []

@@ -7,10 +7,10 @@ from itertools import count
 
 import pytest
 
-from control_plane.apiserver.watch_cache import waiters
-from control_plane.apiserver.watch_cache.cache import Lagged, ResourceCache
-from control_plane.apiserver.watch_cache.entry import Entry
-from control_plane.apiserver.watch_cache.topics import NODE_NAME
+from balsa_control_plane.apiserver.watch_cache import waiters
+from balsa_control_plane.apiserver.watch_cache.cache import Lagged, ResourceCache
+from balsa_control_plane.apiserver.watch_cache.entry import Entry
+from balsa_control_plane.apiserver.watch_cache.topics import NODE_NAME
 
 CHANGES = 20
 

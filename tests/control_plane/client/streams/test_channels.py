@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.client.streams import handshake
-from control_plane.client.streams.channels import CODECS, Close, Message
-from control_plane.client.streams.duplex import splice
-from control_plane.client.streams.errors import NotAnUpgrade, ProtocolError
+from balsa_control_plane.client.streams import handshake
+from balsa_control_plane.client.streams.channels import CODECS, Close, Message
+from balsa_control_plane.client.streams.duplex import splice
+from balsa_control_plane.client.streams.errors import NotAnUpgrade, ProtocolError
 from tests.control_plane.client.streams.pipes import joined
 from tests.support.waiting import stretched
 

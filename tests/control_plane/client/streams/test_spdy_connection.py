@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.client.streams.errors import ProtocolError
-from control_plane.client.streams.spdy.connection import (
+from balsa_control_plane.client.streams.errors import ProtocolError
+from balsa_control_plane.client.streams.spdy.connection import (
     MAX_STREAMS,
     WINDOW_STEP_BYTES,
     Connection,
@@ -18,7 +18,7 @@ from control_plane.client.streams.spdy.connection import (
     StreamOpened,
     StreamReplied,
 )
-from control_plane.client.streams.spdy.frames import (
+from balsa_control_plane.client.streams.spdy.frames import (
     Data,
     Frame,
     FrameReader,

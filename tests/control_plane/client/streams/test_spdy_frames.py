@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from control_plane.client.streams.errors import ProtocolError
-from control_plane.client.streams.spdy import frames, headers
-from control_plane.client.streams.spdy.frames import (
+from balsa_control_plane.client.streams.errors import ProtocolError
+from balsa_control_plane.client.streams.spdy import frames, headers
+from balsa_control_plane.client.streams.spdy.frames import (
     Data,
     Frame,
     FrameReader,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.client.streams.errors import ProtocolError
-from control_plane.client.streams.spdy import frames as f
-from control_plane.client.streams.spdy.headers import HeaderWriter
+from balsa_control_plane.client.streams.errors import ProtocolError
+from balsa_control_plane.client.streams.spdy import frames as f
+from balsa_control_plane.client.streams.spdy.headers import HeaderWriter
 from tests.support.tables import outcome
 
 HEADERS = {"streamtype": "stdin"}

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.client.streams.errors import StreamReset
-from control_plane.client.streams.spdy import session as module
-from control_plane.client.streams.spdy.connection import Connection
-from control_plane.client.streams.spdy.session import Session, Stream
+from balsa_control_plane.client.streams.errors import StreamReset
+from balsa_control_plane.client.streams.spdy import session as module
+from balsa_control_plane.client.streams.spdy.connection import Connection
+from balsa_control_plane.client.streams.spdy.session import Session, Stream
 from tests.control_plane.client.streams.pipes import joined
 from tests.support.waiting import stretched
 

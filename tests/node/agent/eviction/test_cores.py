@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent.errors import Rejected
-from node.agent.eviction import ranking
-from node.agent.eviction.pressure import Observation, Pressure, Verdict, is_met
-from node.agent.eviction.ranking import ContainerUse, PodUse
-from node.agent.eviction.thresholds import Amount, Threshold, hard_amount, parse_thresholds
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent.errors import Rejected
+from balsa_node.agent.eviction import ranking
+from balsa_node.agent.eviction.pressure import Observation, Pressure, Verdict, is_met
+from balsa_node.agent.eviction.ranking import ContainerUse, PodUse
+from balsa_node.agent.eviction.thresholds import Amount, Threshold, hard_amount, parse_thresholds
 from tests.node.agent.conftest import make_pod
 
 MIB = 2**20

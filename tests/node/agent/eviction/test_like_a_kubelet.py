@@ -11,16 +11,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.agent import metrics, stats
-from node.agent.container_usage import Kernel
-from node.agent.eviction import ranking, usage
-from node.agent.eviction.manager import EvictionManager, EvictionSettings
-from node.agent.eviction.pressure import Observation
-from node.agent.eviction.ranking import ContainerUse, PodUse
-from node.agent.eviction.thresholds import parse_thresholds
-from node.agent.node_object import Disk
-from node.runtime.interface import DiskUsage, NotFound
+from balsa_control_plane.api.meta import Object
+from balsa_node.agent import metrics, stats
+from balsa_node.agent.container_usage import Kernel
+from balsa_node.agent.eviction import ranking, usage
+from balsa_node.agent.eviction.manager import EvictionManager, EvictionSettings
+from balsa_node.agent.eviction.pressure import Observation
+from balsa_node.agent.eviction.ranking import ContainerUse, PodUse
+from balsa_node.agent.eviction.thresholds import parse_thresholds
+from balsa_node.agent.node_object import Disk
+from balsa_node.runtime.interface import DiskUsage, NotFound
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_figures import container
 from tests.node.agent.test_node_status import MACHINE

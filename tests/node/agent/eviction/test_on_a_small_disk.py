@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node import linux
-from node.agent.eviction.manager import EvictionSettings
-from node.agent.eviction.thresholds import parse_thresholds
-from node.runtime.process.runtime import ProcessRuntime, kill_all
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node import linux
+from balsa_node.agent.eviction.manager import EvictionSettings
+from balsa_node.agent.eviction.thresholds import parse_thresholds
+from balsa_node.runtime.process.runtime import ProcessRuntime, kill_all
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
 from tests.node.runtime.no_network import NoNetwork

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 
-from control_plane.client.rpc import Fields
-from node.agent.plugins.messages import DRA
-from node.agent.plugins.places import Places
+from balsa_control_plane.client.rpc import Fields
+from balsa_node.agent.plugins.messages import DRA
+from balsa_node.agent.plugins.places import Places
 from tests.node.agent.plugins.driver import Registrar, serve
 
 NAME = "gpu.example.com"

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.agent.plugins import watcher
-from node.agent.volumes import csi_growth, refresher
+from balsa_node.agent.plugins import watcher
+from balsa_node.agent.volumes import csi_growth, refresher
 
 
 @pytest.fixture(autouse=True)

@@ -8,9 +8,9 @@ from typing import Any
 
 import grpc
 
-from control_plane.client.rpc import Connection, Fields
-from node.agent.plugins.messages import DEVICES
-from node.agent.plugins.places import Places
+from balsa_control_plane.client.rpc import Connection, Fields
+from balsa_node.agent.plugins.messages import DEVICES
+from balsa_node.agent.plugins.places import Places
 from tests.node.agent.plugins.driver import serve
 
 RESOURCE = "example.com/dongle"

@@ -10,8 +10,8 @@ from typing import Any
 
 import grpc
 
-from control_plane.client.csi_messages import REGISTRATION
-from control_plane.client.rpc import Fields, Messages
+from balsa_control_plane.client.csi_messages import REGISTRATION
+from balsa_control_plane.client.rpc import Fields, Messages
 
 Method = tuple[str, str, Callable[[Fields], Fields]]  # message of the request, of the answer
 

@@ -6,9 +6,9 @@ import asyncio
 import sys
 from pathlib import Path
 
-from control_plane.client.rpc import Fields
-from node import linux
-from node.agent.plugins.places import KUBELET, Places
+from balsa_control_plane.client.rpc import Fields
+from balsa_node import linux
+from balsa_node.agent.plugins.places import KUBELET, Places
 from tests.node.agent.plugins.claim_driver import ClaimDriver
 from tests.node.agent.plugins.device_plugin import DevicePlugin
 from tests.node.agent.plugins.storage_driver import NAME, StorageDriver

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from control_plane.client.csi_messages import CSI
-from control_plane.client.rpc import Fields
+from balsa_control_plane.client.csi_messages import CSI
+from balsa_control_plane.client.rpc import Fields
 from tests.node.agent.plugins.driver import Refusal, Registrar, serve
 
 NAME = "disk.example.com"

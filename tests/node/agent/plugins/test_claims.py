@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.agent.plugins import cdi
-from node.agent.plugins.claims import Claims
-from node.agent.plugins.places import Places
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.agent.plugins import cdi
+from balsa_node.agent.plugins.claims import Claims
+from balsa_node.agent.plugins.places import Places
 from tests.node.agent.plugins.claim_driver import NAME, ClaimDriver
 from tests.node.agent.whole_agent import Node, wanted
 from tests.support.waiting import eventually

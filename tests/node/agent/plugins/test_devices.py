@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from control_plane.client.rpc import CallFailed
-from node.agent.plugins.places import Places
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.rpc import CallFailed
+from balsa_node.agent.plugins.places import Places
 from tests.node.agent.plugins.device_plugin import RESOURCE, DevicePlugin
 from tests.node.agent.whole_agent import Node, wanted
 from tests.support.waiting import eventually

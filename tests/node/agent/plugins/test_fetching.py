@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node.agent.plugins import mounts
-from node.agent.plugins.places import Places
+from balsa_node.agent.plugins import mounts
+from balsa_node.agent.plugins.places import Places
 from tests.node.fake_kernel import Kernel
 from tests.support.tables import outcome
 

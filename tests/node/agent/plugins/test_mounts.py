@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from node.agent.plugins import mounts
+from balsa_node.agent.plugins import mounts
 from tests.support import privileges
 
 ELSEWHERE = """
 import sys
-from node import linux
+from balsa_node import linux
 linux.unshare(linux.CLONE_NEWNS)
 linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
 linux.mount("tmpfs", sys.argv[1], "tmpfs")
@@ -46,7 +46,7 @@ def test_a_separate_process_fetches_and_releases(driver: int, tmp_path: Path) ->
     own = tmp_path / "own"
     script = f"""
 from pathlib import Path
-from node.agent.plugins import mounts
+from balsa_node.agent.plugins import mounts
 own = Path({str(own)!r})
 mounts.separate()
 mounts.fetch({driver}, {str(tmp_path)!r}, own)

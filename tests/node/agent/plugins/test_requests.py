@@ -12,19 +12,19 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from component_base.program import durability
-from control_plane.api.errors import StatusError
-from control_plane.api.validation.csi import csi_node_update
-from control_plane.client import gvr
-from node.agent.errors import AgentError, VolumeError
-from node.agent.plugins import device_plugin
-from node.agent.plugins.csi_node import NODE_IDS, CsiNode, NodeInfo
-from node.agent.plugins.devices import Devices
-from node.agent.plugins.edits import Edits
-from node.agent.plugins.places import Places
-from node.agent.tokens import Token
-from node.agent.volumes import csi, ownership
-from node.agent.volumes.interface import Request
+from balsa_base.program import durability
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.validation.csi import csi_node_update
+from balsa_control_plane.client import gvr
+from balsa_node.agent.errors import AgentError, VolumeError
+from balsa_node.agent.plugins import device_plugin
+from balsa_node.agent.plugins.csi_node import NODE_IDS, CsiNode, NodeInfo
+from balsa_node.agent.plugins.devices import Devices
+from balsa_node.agent.plugins.edits import Edits
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.tokens import Token
+from balsa_node.agent.volumes import csi, ownership
+from balsa_node.agent.volumes.interface import Request
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.support.tables import Clock, awaited, parsed

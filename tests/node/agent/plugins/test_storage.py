@@ -12,15 +12,15 @@ from typing import Any
 import grpc
 import pytest
 
-from control_plane.api.meta import Object
-from control_plane.client import gvr
-from node.agent import agent
-from node.agent.errors import VolumeError
-from node.agent.plugins import mounts
-from node.agent.plugins.csi_driver import CsiDriver
-from node.agent.plugins.places import Places
-from node.agent.volumes import csi, pod_files
-from node.runtime.interface import Device
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
+from balsa_node.agent import agent
+from balsa_node.agent.errors import VolumeError
+from balsa_node.agent.plugins import mounts
+from balsa_node.agent.plugins.csi_driver import CsiDriver
+from balsa_node.agent.plugins.places import Places
+from balsa_node.agent.volumes import csi, pod_files
+from balsa_node.runtime.interface import Device
 from tests.node.agent.plugins.driver import Refusal, Registrar
 from tests.node.agent.plugins.storage_driver import NAME, StorageDriver
 from tests.node.agent.whole_agent import Node, wanted

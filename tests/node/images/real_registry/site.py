@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from certs.ca import CertificateAuthority
-from node.images.credentials import Credentials
+from balsa_certs.ca import CertificateAuthority
+from balsa_node.images.credentials import Credentials
 from tests.node.images.build import Image
 from tests.support.tokens import sign
 from tests.support.waiting import TIMEOUT_S, stretched, until

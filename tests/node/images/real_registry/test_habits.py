@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from node.images.credentials import Credentials
-from node.images.errors import NotFound, PullFailed
-from node.images.pull import Puller
+from balsa_node.images.credentials import Credentials
+from balsa_node.images.errors import NotFound, PullFailed
+from balsa_node.images.pull import Puller
 from tests.node.images.build import Image, layer
 from tests.node.images.real_registry.site import FIRST, PRIVATE, PUBLIC, SECOND, Site
 from tests.node.images.test_hosts import write

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from certs.ca import KeyPair
-from control_plane.api.meta import Object
-from node.ingress.gateway import attach
-from node.ingress.gateway.attach import Served, World
-from node.ingress.gateway.references import GRPC_ROUTE, HTTP_ROUTE, Grants
-from node.ingress.routes import Asked, Route, Table
+from balsa_certs.ca import KeyPair
+from balsa_control_plane.api.meta import Object
+from balsa_node.ingress.gateway import attach
+from balsa_node.ingress.gateway.attach import Served, World
+from balsa_node.ingress.gateway.references import GRPC_ROUTE, HTTP_ROUTE, Grants
+from balsa_node.ingress.routes import Asked, Route, Table
 
 PAIR = KeyPair(b"cert", b"key")
 SERVICES = {("apps", "web"), ("apps", "api"), ("other", "api")}

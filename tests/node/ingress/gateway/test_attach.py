@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from certs.ca import KeyPair
-from control_plane.api.meta import Object
-from node.ingress.certificates import Termination
+from balsa_certs.ca import KeyPair
+from balsa_control_plane.api.meta import Object
+from balsa_node.ingress.certificates import Termination
 from tests.node.ingress.gateway.build import (
     PAIR,
     found,

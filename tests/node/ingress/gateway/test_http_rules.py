@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from node.ingress.gateway import http_rules
-from node.ingress.gateway.references import GRPC_ROUTE, HTTP_ROUTE, Grants
-from node.ingress.routes import NewPath, Redirect
+from balsa_node.ingress.gateway import http_rules
+from balsa_node.ingress.gateway.references import GRPC_ROUTE, HTTP_ROUTE, Grants
+from balsa_node.ingress.routes import NewPath, Redirect
 from tests.node.ingress.gateway import build
 from tests.support.tables import parsed
 

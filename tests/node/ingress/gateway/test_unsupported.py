@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from control_plane.api.meta import Object
-from node.ingress.gateway import attach
-from node.ingress.gateway.listeners import Surroundings
-from node.ingress.gateway.references import GROUP, Kind
+from balsa_certs.ca import CertificateAuthority
+from balsa_control_plane.api.meta import Object
+from balsa_node.ingress.gateway import attach
+from balsa_node.ingress.gateway.listeners import Surroundings
+from balsa_node.ingress.gateway.references import GROUP, Kind
 from tests.node.ingress.gateway.build import (
     PAIR,
     found,

@@ -15,13 +15,13 @@ from typing import Any, cast
 import pytest
 import uvloop
 
-from node.network.egress.outside import Outside
-from node.network.egress.policy import Egress, Policy
-from node.network.fabric import Fabric
-from node.network.ipv6 import SecondFamily
-from node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
-from node.network.netns import NetnsNetwork
-from node.network.rtnetlink import IFA_F_NODAD
+from balsa_node.network.egress.outside import Outside
+from balsa_node.network.egress.policy import Egress, Policy
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.ipv6 import SecondFamily
+from balsa_node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.network.rtnetlink import IFA_F_NODAD
 from tests.node.network.iproute import netlink
 from tests.node.virtual_time import loops_for
 

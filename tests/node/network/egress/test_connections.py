@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from node.network import fabric as fabrics
-from node.network import links
-from node.network.addresses import HOST_ADDRESS
-from node.network.egress import forwarder, tcp, udp
-from node.network.egress.policy import Egress
-from node.network.errors import FilterError
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in
-from node.network.netfilter.batch import Batch, Hook
-from node.network.netfilter.expressions import Verdict, first_of_connection, verdict
-from node.network.netns import NetnsNetwork
+from balsa_node.network import fabric as fabrics
+from balsa_node.network import links
+from balsa_node.network.addresses import HOST_ADDRESS
+from balsa_node.network.egress import forwarder, tcp, udp
+from balsa_node.network.egress.policy import Egress
+from balsa_node.network.errors import FilterError
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in
+from balsa_node.network.netfilter.batch import Batch, Hook
+from balsa_node.network.netfilter.expressions import Verdict, first_of_connection, verdict
+from balsa_node.network.netns import NetnsNetwork
 from tests.node.network.egress.conftest import (
     HOST,
     METADATA,

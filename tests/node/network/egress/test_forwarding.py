@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from node.network import datagrams
-from node.network.egress import rules, tcp, udp
-from node.network.egress.outside import Outside
-from node.network.netfilter.held_packets import Held
-from node.network.overlay import relay
+from balsa_node.network import datagrams
+from balsa_node.network.egress import rules, tcp, udp
+from balsa_node.network.egress.outside import Outside
+from balsa_node.network.netfilter.held_packets import Held
+from balsa_node.network.overlay import relay
 from tests.node.virtual_time import idle
 from tests.support.tables import Clock, awaited
 

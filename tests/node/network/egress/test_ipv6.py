@@ -6,7 +6,7 @@ import errno
 
 import pytest
 
-from node.network.egress.policy import Egress, Policy, has_ipv6, own_addresses
+from balsa_node.network.egress.policy import Egress, Policy, has_ipv6, own_addresses
 from tests.node.network.egress.conftest import (
     HOST_6,
     SERVER,

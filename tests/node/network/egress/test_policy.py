@@ -4,9 +4,9 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from node.network.addresses import HOST_ADDRESS
-from node.network.egress import loopback_ports
-from node.network.egress.policy import Egress, Policy, own_addresses
+from balsa_node.network.addresses import HOST_ADDRESS
+from balsa_node.network.egress import loopback_ports
+from balsa_node.network.egress.policy import Egress, Policy, own_addresses
 
 CLUSTER = [IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16")]
 

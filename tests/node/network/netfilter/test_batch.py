@@ -10,12 +10,12 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from node.network.errors import FilterError
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in
-from node.network.netfilter import batch as batches
-from node.network.netfilter.batch import Batch, Hook
-from node.network.netfilter.expressions import (
+from balsa_node.network.errors import FilterError
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in
+from balsa_node.network.netfilter import batch as batches
+from balsa_node.network.netfilter.batch import Batch, Hook
+from balsa_node.network.netfilter.expressions import (
     Unreachable,
     Verdict,
     destination,
@@ -27,7 +27,7 @@ from node.network.netfilter.expressions import (
     unreachable,
     verdict,
 )
-from node.network.netfilter.held_packets import HeldPackets
+from balsa_node.network.netfilter.held_packets import HeldPackets
 from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration

@@ -9,12 +9,12 @@ from functools import partial
 
 import pytest
 
-from node.network.errors import FilterError
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in
-from node.network.netfilter import flows
-from node.network.netfilter.batch import CHAINS, NUMBER, Batch, Hook, tables
-from node.network.netfilter.expressions import WORDS, destination, destination_port, follow, lead_to
+from balsa_node.network.errors import FilterError
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in
+from balsa_node.network.netfilter import flows
+from balsa_node.network.netfilter.batch import CHAINS, NUMBER, Batch, Hook, tables
+from balsa_node.network.netfilter.expressions import WORDS, destination, destination_port, follow, lead_to
 from tests.support.waiting import stretched
 
 pytestmark = pytest.mark.integration

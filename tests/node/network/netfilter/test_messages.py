@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from node.network import listening
-from node.network.errors import FilterError
-from node.network.netfilter import connections, wire
-from node.network.netfilter.batch import ADDRESS, Batch
-from node.network.netfilter.held_packets import Held, HeldPackets
+from balsa_node.network import listening
+from balsa_node.network.errors import FilterError
+from balsa_node.network.netfilter import connections, wire
+from balsa_node.network.netfilter.batch import ADDRESS, Batch
+from balsa_node.network.netfilter.held_packets import Held, HeldPackets
 from tests.node.network.fake_netlink import Netlink, Networks, message
 from tests.node.network.fake_nftables import each_attribute, fields
 from tests.support.tables import outcome

@@ -9,8 +9,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from node.network.netfilter import flows, wire
-from node.network.netfilter.flows import Flow
+from balsa_node.network.netfilter import flows, wire
+from balsa_node.network.netfilter.flows import Flow
 
 UDP = socket.IPPROTO_UDP
 

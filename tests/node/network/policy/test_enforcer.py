@@ -12,19 +12,19 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from node.agent.agent import Agent, Options
-from node.agent.node_object import Settings
-from node.agent.server import KubeletServer
-from node.network import ipv6
-from node.network.errors import FilterError
-from node.network.fabric import Fabric
-from node.network.netfilter import connections
-from node.network.netns import NetnsNetwork
-from node.network.policy.gate import PolicyGate
-from node.network.policy.surroundings import Surroundings
-from node.runtime.interface import SandboxConfig, SandboxState, SandboxStatus
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.agent.agent import Agent, Options
+from balsa_node.agent.node_object import Settings
+from balsa_node.agent.server import KubeletServer
+from balsa_node.network import ipv6
+from balsa_node.network.errors import FilterError
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.netfilter import connections
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.network.policy.gate import PolicyGate
+from balsa_node.network.policy.surroundings import Surroundings
+from balsa_node.runtime.interface import SandboxConfig, SandboxState, SandboxStatus
 from tests.control_plane.fakeapi.server import FakeApi
 from tests.node.agent.doubles import FakeRuntime
 from tests.node.agent.whole_agent import NEVER

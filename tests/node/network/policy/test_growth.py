@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from control_plane.client import gvr
-from control_plane.client.informer import InformerFactory
-from node.ingress.policies import Policies
-from node.network.fabric import Fabric
-from node.network.netfilter import connections
-from node.proxy.rules import Backend
+from balsa_control_plane.client import gvr
+from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.ingress.policies import Policies
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.netfilter import connections
+from balsa_node.proxy.rules import Backend
 from tests.node.network.fake_nftables import RST
 from tests.node.network.policy.test_enforcer import FAR, Node
 from tests.node.proxy.test_packets import FOUR

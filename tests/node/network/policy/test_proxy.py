@@ -6,11 +6,11 @@ from ipaddress import ip_address
 
 import pytest
 
-from cluster.why import service_hops
-from cluster.why.world import World
-from control_plane.api import ingress_classes
-from node.network.policy.model import Pod
-from node.network.policy.table import Table
+from balsa_control_plane.api import ingress_classes
+from balsa_node.network.policy.model import Pod
+from balsa_node.network.policy.table import Table
+from balsa_tools.why import service_hops
+from balsa_tools.why.world import World
 from tests.support import builders
 
 MACHINE, SERVER, CLIENT = "127.0.0.1", "10.244.0.2", "10.244.0.3"

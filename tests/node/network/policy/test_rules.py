@@ -10,12 +10,12 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from node.network.fabric import Fabric
-from node.network.namespaces import run_in, socket_in
-from node.network.netfilter import connections
-from node.network.netfilter.connections import Connection
-from node.network.policy import rules
-from node.network.policy.model import OPEN, Isolation, Opening, Ports
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.namespaces import run_in, socket_in
+from balsa_node.network.netfilter import connections
+from balsa_node.network.netfilter.connections import Connection
+from balsa_node.network.policy import rules
+from balsa_node.network.policy.model import OPEN, Isolation, Opening, Ports
 from tests.node.network.egress.conftest import connect, datagram_client
 from tests.node.network.test_ipv6 import needs_ipv6, node_of, second_of
 from tests.support.waiting import stretched

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.network.addresses import of_api_server
-from node.network.policy.model import DNS_LABELS, Pod, what_counts
-from node.network.policy.table import Table
+from balsa_control_plane.api.meta import Object
+from balsa_node.network.addresses import of_api_server
+from balsa_node.network.policy.model import DNS_LABELS, Pod, what_counts
+from balsa_node.network.policy.table import Table
 from tests.support import builders
 
 PODS = [f"{namespace}/{pod}" for namespace in "xyz" for pod in "abc"]

@@ -9,9 +9,9 @@ from itertools import product
 
 import pytest
 
-from node.network.policy import table as table_module
-from node.network.policy.model import Pod
-from node.network.policy.table import Table
+from balsa_node.network.policy import table as table_module
+from balsa_node.network.policy.model import Pod
+from balsa_node.network.policy.table import Table
 from tests.node.network.policy.test_table import (
     PODS,
     address,

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from node.images import engines
-from node.images.store import Store
-from node.network.fabric import Fabric
-from node.network.netns import NetnsNetwork
-from node.runtime.cri.containerd import local
-from node.runtime.cri.runtime import CriRuntime
+from balsa_node.images import engines
+from balsa_node.images.store import Store
+from balsa_node.network.fabric import Fabric
+from balsa_node.network.netns import NetnsNetwork
+from balsa_node.runtime.cri.containerd import local
+from balsa_node.runtime.cri.runtime import CriRuntime
 from tests.node.runtime.cri import archive, lacks
 from tests.node.runtime.pods import Pods
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import grpc
 
-from node.runtime.cri import messages
-from node.runtime.cri.messages import Fields
+from balsa_node.runtime.cri import messages
+from balsa_node.runtime.cri.messages import Fields
 
 CREATED, RUNNING, EXITED = range(3)
 

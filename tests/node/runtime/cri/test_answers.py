@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.runtime.cri import answers
-from node.runtime.cri.records import Container
-from node.runtime.interface import ContainerConfig, SandboxConfig
+from balsa_node.runtime.cri import answers
+from balsa_node.runtime.cri.records import Container
+from balsa_node.runtime.interface import ContainerConfig, SandboxConfig
 
 POD = SandboxConfig("shop", "web", "uid", 0, "web", "/logs")
 ON_HOST = SandboxConfig("shop", "web", "uid", 0, "web", "/logs", host_network=True)

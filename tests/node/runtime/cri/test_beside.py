@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from node.runtime.beside import HANDLER, PartOfNetwork, WithBuiltIn
-from node.runtime.interface import CreateError
-from node.runtime.process.runtime import ProcessRuntime
+from balsa_node.runtime.beside import HANDLER, PartOfNetwork, WithBuiltIn
+from balsa_node.runtime.interface import CreateError
+from balsa_node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.cri.conftest import Node
 from tests.node.runtime.pods import Pods
 

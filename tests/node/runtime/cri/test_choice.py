@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.runtime.cri import choice
-from node.runtime.cri.containerd import local
-from node.runtime.interface import RuntimeError_
+from balsa_node.runtime.cri import choice
+from balsa_node.runtime.cri.containerd import local
+from balsa_node.runtime.interface import RuntimeError_
 
 
 @pytest.fixture(autouse=True)

@@ -20,14 +20,14 @@ from typing import Any
 
 import pytest
 
-from node.images.hosts import Endpoint
-from node.images.store import Store
-from node.runtime import leftovers
-from node.runtime.cri import choice, pod_groups
-from node.runtime.cri.containerd import keeper, local, settings
-from node.runtime.cri.containerd.local_images import LocalImages
-from node.runtime.cri.containerd.local_registries import LocalRegistries
-from node.runtime.interface import ImageError, RuntimeError_
+from balsa_node.images.hosts import Endpoint
+from balsa_node.images.store import Store
+from balsa_node.runtime import leftovers
+from balsa_node.runtime.cri import choice, pod_groups
+from balsa_node.runtime.cri.containerd import keeper, local, settings
+from balsa_node.runtime.cri.containerd.local_images import LocalImages
+from balsa_node.runtime.cri.containerd.local_registries import LocalRegistries
+from balsa_node.runtime.interface import ImageError, RuntimeError_
 from tests.node.fake_kernel import CHILD, Kernel
 from tests.node.images.build import Image, layer
 from tests.node.images.test_packed import load
@@ -86,7 +86,7 @@ def keep(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[
         monkeypatch.setattr("select.select", select)
         with kernel, monkeypatch.context() as patch:
             patch.setattr(os, "waitpid", waitpid)
-            assert keeper.main("/ctrd", "/c", "/netns", lifeline_pid) == 0
+            assert keeper.main("/ctrd", "/c", "/netns", str(lifeline_pid)) == 0
         return [round(start - end, 6) for start, end in zip(starts[1:], ends, strict=True)]
 
     return run
@@ -328,7 +328,7 @@ async def test_a_loaded_image_is_given_to_containerd_once(
     images, answers = LocalImages(store, [], take), ["older", "older", image.id]
     assert [await images.supply(each, present_id) for each in (name, name, f"{name}0")] == [True, True, False]
     assert given == [([name], [True])]
-    monkeypatch.setattr("node.runtime.cri.containerd.local_images.LIST_TIMEOUT_S", 0.02)
+    monkeypatch.setattr("balsa_node.runtime.cri.containerd.local_images.LIST_TIMEOUT_S", 0.02)
     answers[:] = ["z"]
     expected = f'failed to import image "{name}": containerd has taken it, but does not list it'
     assert await awaited(ImageError, images.supply(name, present_id)) == expected

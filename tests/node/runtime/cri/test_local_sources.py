@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.cri.runtime import CriRuntime
+from balsa_node.runtime.cri.runtime import CriRuntime
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_engines import FakeDocker

@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from node.images.interface import PullRequest
-from node.runtime.cri import log_rotation
-from node.runtime.cri.containerd import keeper, pause_image
-from node.runtime.cri.runtime import CriRuntime
-from node.runtime.cri.surroundings import owner_of
-from node.runtime.interface import (
+from balsa_node.images.interface import PullRequest
+from balsa_node.runtime.cri import log_rotation
+from balsa_node.runtime.cri.containerd import keeper, pause_image
+from balsa_node.runtime.cri.runtime import CriRuntime
+from balsa_node.runtime.cri.surroundings import owner_of
+from balsa_node.runtime.interface import (
     ContainerState,
     CreateError,
     ImageError,

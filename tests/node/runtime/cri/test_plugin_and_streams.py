@@ -16,14 +16,14 @@ from typing import Any
 
 import pytest
 
-from control_plane.client.streams.duplex import SocketDuplex
-from control_plane.client.streams.spdy.session import Session
-from node.network.errors import NetworkError
-from node.network.interface import PodNetwork
-from node.runtime.cri import cni_plugin, pod_groups, surroundings
-from node.runtime.cri.cni import CniServer
-from node.runtime.cri.commands import Commands
-from node.runtime.interface import MemoryVolume, PodResources, StartError, Streams, TerminalSize
+from balsa_control_plane.client.streams.duplex import SocketDuplex
+from balsa_control_plane.client.streams.spdy.session import Session
+from balsa_node.network.errors import NetworkError
+from balsa_node.network.interface import PodNetwork
+from balsa_node.runtime.cri import cni_plugin, pod_groups, surroundings
+from balsa_node.runtime.cri.cni import CniServer
+from balsa_node.runtime.cri.commands import Commands
+from balsa_node.runtime.interface import MemoryVolume, PodResources, StartError, Streams, TerminalSize
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.test_streams import Given, Taken

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.cri.containerd import settings
+from balsa_node.runtime.cri.containerd import settings
 
 
 def test_the_directories_are_joined(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from node.runtime.cri import messages, requests
-from node.runtime.interface import RUNTIME_DEFAULT, ContainerConfig, Mount, SandboxConfig, SecurityContext
+from balsa_node.runtime.cri import messages, requests
+from balsa_node.runtime.interface import (
+    RUNTIME_DEFAULT,
+    ContainerConfig,
+    Mount,
+    SandboxConfig,
+    SecurityContext,
+)
 
 POD = SandboxConfig("shop", "web", "uid", 0, "web", "/logs")
 

@@ -12,12 +12,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from node.images.interface import HeldImage, PullRequest
-from node.runtime import interface
-from node.runtime.cri import choice, log_rotation, pod_groups, surroundings
-from node.runtime.cri.runtime import CriRuntime
-from node.runtime.cri.service import Refused
-from node.runtime.interface import ContainerConfig, Mount, Resources, SandboxConfig
+from balsa_node.images.interface import HeldImage, PullRequest
+from balsa_node.runtime import interface
+from balsa_node.runtime.cri import choice, log_rotation, pod_groups, surroundings
+from balsa_node.runtime.cri.runtime import CriRuntime
+from balsa_node.runtime.cri.service import Refused
+from balsa_node.runtime.interface import ContainerConfig, Mount, Resources, SandboxConfig
 from tests.node.runtime.cri.fake_containerd import EXITED, Failure, FakeContainerd
 from tests.node.runtime.no_network import NoNetwork
 from tests.node.virtual_time import idle
@@ -247,7 +247,7 @@ async def test_hidden_paths_in_a_volume_are_covered(node: Node, monkeypatch: pyt
     (node.root / "state/cri/secret").touch()
     (node.root / "etc").mkdir()
     (node.root / "etc/shadow").touch(mode=0o600)
-    monkeypatch.setattr("node.runtime.process.visible.CONFIGURATION", str(node.root / "etc"))
+    monkeypatch.setattr("balsa_node.runtime.process.visible.CONFIGURATION", str(node.root / "etc"))
     await node.start()
     container = await node.container(mounts=[Mount("/host/", str(node.root))])
     *mounts, hosts = node.containerd.containers[container]["mounts"]

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from node.runtime.cri import messages
-from node.runtime.cri.inventory import Inventory
-from node.runtime.cri.service import Refused, Service
-from node.runtime.cri.watch import Watcher
+from balsa_node.runtime.cri import messages
+from balsa_node.runtime.cri.inventory import Inventory
+from balsa_node.runtime.cri.service import Refused, Service
+from balsa_node.runtime.cri.watch import Watcher
 from tests.support.waiting import stretched
 
 grpc = pytest.importorskip("grpc")

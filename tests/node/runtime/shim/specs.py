@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.runtime.process.limits import NO_PLAN
-from node.runtime.process.shim.kernel_files import DEVICES
+from balsa_node.runtime.process.limits import NO_PLAN
+from balsa_node.runtime.process.shim.kernel_files import DEVICES
 from tests.node.fake_kernel import Kernel
 
 POD = "/state/pod"

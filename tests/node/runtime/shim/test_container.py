@@ -15,12 +15,12 @@ from typing import Any
 
 import pytest
 
-from node.runtime.process.limits import NO_PLAN
-from node.runtime.process.shim import cgroups, one_user
-from node.runtime.process.shim.attachment import Attachment
-from node.runtime.process.shim.container import Container, write_record
-from node.runtime.process.shim.memory_watch import MemoryWatch
-from node.runtime.process.shim.output_watch import OutputWatch
+from balsa_node.runtime.process.limits import NO_PLAN
+from balsa_node.runtime.process.shim import cgroups, one_user
+from balsa_node.runtime.process.shim.attachment import Attachment
+from balsa_node.runtime.process.shim.container import Container, write_record
+from balsa_node.runtime.process.shim.memory_watch import MemoryWatch
+from balsa_node.runtime.process.shim.output_watch import OutputWatch
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.shim.specs import spec
 from tests.support.tables import Clock, outcome

@@ -2,7 +2,7 @@
 
 import os
 
-from node.runtime.process.shim import copying
+from balsa_node.runtime.process.shim import copying
 
 
 def test_a_label_that_selinux_refuses_does_not_cost_the_other_attributes(tmp_path, monkeypatch):

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from node.runtime.process.shim import launch, one_user, own_users
-from node.runtime.process.shim.launch import LaunchError
+from balsa_node.runtime.process.shim import launch, one_user, own_users
+from balsa_node.runtime.process.shim.launch import LaunchError
 from tests.node.fake_kernel import ALL_CAPABILITIES, Kernel
 from tests.node.runtime.shim.specs import SHM, WORK, install, spec
 

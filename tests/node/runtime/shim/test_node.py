@@ -7,11 +7,11 @@ import os
 
 import pytest
 
-from node import linux
-from node.runtime.interface import Mount
-from node.runtime.process import mounts
-from node.runtime.process.shim import machine_limits
-from node.runtime.process.shim.node_init import NodeInit
+from balsa_node import linux
+from balsa_node.runtime.interface import Mount
+from balsa_node.runtime.process import mounts
+from balsa_node.runtime.process.shim import machine_limits
+from balsa_node.runtime.process.shim.node_init import NodeInit
 from tests.node.runtime.shim.specs import WORK, install
 from tests.node.runtime.shim.test_rootfs import COVER, IMAGE, enter, volume
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from node.runtime.process.shim import probe, server, spawner
+from balsa_node.runtime.process.shim import probe, server, spawner
 from tests.node.fake_kernel import CHILD, Kernel
 
 CONFIG = {

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from node import linux
-from node.runtime.process.limits import NO_PLAN
-from node.runtime.process.shim import cgroups, own_users, processes, quick_stop
-from node.runtime.process.shim.container import Container
-from node.runtime.process.shim.launch import LaunchError
+from balsa_node import linux
+from balsa_node.runtime.process.limits import NO_PLAN
+from balsa_node.runtime.process.shim import cgroups, own_users, processes, quick_stop
+from balsa_node.runtime.process.shim.container import Container
+from balsa_node.runtime.process.shim.launch import LaunchError
 from tests.node.fake_kernel import CHILD, Kernel
 from tests.node.runtime.shim.specs import SHM, WORK, install, spec
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from node.runtime.process.shim import own_users
-from node.runtime.process.shim.rootfs import Tree
+from balsa_node.runtime.process.shim import own_users
+from balsa_node.runtime.process.shim.rootfs import Tree
 from tests.node.fake_files import Files
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.shim.specs import POD, SHM, WORK, install, spec, view

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from node.runtime.process.shim import clients, one_user, processes
-from node.runtime.process.shim.server import Shim
+from balsa_node.runtime.process.shim import clients, one_user, processes
+from balsa_node.runtime.process.shim.server import Shim
 from tests.node.fake_kernel import Kernel
 from tests.node.runtime.shim.specs import POD, spec
 from tests.node.runtime.shim.test_processes import masks

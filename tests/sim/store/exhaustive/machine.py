@@ -17,10 +17,10 @@ from pathlib import Path
 from types import FunctionType, SimpleNamespace
 from typing import NamedTuple
 
-from store.raft import Join, Limits
-from store.raft.codec import LENGTH, decode, encode
-from store.raft.interface import Member, Role
-from store.raft.membership import Change, Membership, Operation
+from balsa_store.raft import Join, Limits
+from balsa_store.raft.codec import LENGTH, decode, encode
+from balsa_store.raft.interface import Member, Role
+from balsa_store.raft.membership import Change, Membership, Operation
 from tests.sim.store.disk import PowerLoss, SimDisk
 from tests.sim.store.exhaustive.checkpoint import Checkpoint
 from tests.store.raft.simulated import TOKEN, SimulatedMember, ident, url

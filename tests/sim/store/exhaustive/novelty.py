@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
-from store.raft.codec import decode
+from balsa_store.raft.codec import decode
 from tests.sim.store.exhaustive.machine import RECONNECT, View
 from tests.sim.store.exhaustive.world import Event, State, World
 

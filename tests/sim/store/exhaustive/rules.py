@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from store.raft.entry import Kind
+from balsa_store.raft.storage.entry import Kind
 from tests.sim.store.exhaustive.machine import View
 from tests.sim.store.invariants import Violation
 

@@ -11,7 +11,7 @@ from copy import copy
 from itertools import permutations
 from typing import NamedTuple
 
-from store.raft.codec import decode
+from balsa_store.raft.codec import decode
 from tests.sim.store.exhaustive import rules
 from tests.sim.store.exhaustive.machine import RECONNECT, Automaton, Input, Runner, View
 from tests.sim.store.invariants import Violation

@@ -14,10 +14,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from cluster.lifecycle import store_reset
-from store.api import recovery, snapshot_command, snapshot_file
-from store.mvcc.messages import RangeRequest
-from store.raft.storage import has_log
+from balsa_launcher.lifecycle import store_reset
+from balsa_store.backup import recovery, snapshot_file
+from balsa_store.cli import snapshot_command
+from balsa_store.mvcc.messages import RangeRequest
+from balsa_store.raft.storage.directory import has_log
 from tests.sim.cluster import programs
 from tests.sim.cluster.plan import Step
 from tests.sim.cluster.process import now

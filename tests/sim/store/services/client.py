@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from store.mvcc.errors import Code
+from balsa_store.mvcc.errors import Code
 from tests.sim.cluster.journal import Journal
 from tests.sim.cluster.process import now
 from tests.sim.store.services.ledger import Ledger

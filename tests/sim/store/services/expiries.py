@@ -6,10 +6,10 @@ the new leader has added. So the rule is checked inside the members.
 
 from __future__ import annotations
 
-from store.api import commands
-from store.lease.clock import LeaseClock
-from store.raft import RaftNode
-from store.raft.interface import Role
+from balsa_store.lease.clock import LeaseClock
+from balsa_store.raft import RaftNode
+from balsa_store.raft.interface import Role
+from balsa_store.state import commands
 from tests.sim.cluster.process import Process, now
 from tests.sim.store.services.members import Members
 

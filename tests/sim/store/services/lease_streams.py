@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from store.api.service import StoreService
+from balsa_store.service.service import StoreService
 from tests.sim.cluster.journal import Journal
 from tests.sim.cluster.plan import Step
 from tests.sim.cluster.process import now

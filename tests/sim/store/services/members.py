@@ -9,11 +9,11 @@ import random
 import shutil
 from pathlib import Path
 
-from component_base.program.exits import EXIT_FORGOTTEN, EXIT_REMOVED
-from component_base.program.process import FatalError
-from store.api import flags
-from store.api import main as store
-from store.raft.storage import has_log
+from balsa_base.program.exits import EXIT_FORGOTTEN, EXIT_REMOVED
+from balsa_base.program.process import FatalError
+from balsa_store.member import flags
+from balsa_store.member import main as store
+from balsa_store.raft.storage.directory import has_log
 from tests.sim.cluster import programs
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.disk import Disk

@@ -8,8 +8,8 @@ import random
 import sys
 from collections.abc import Awaitable, Callable
 
-from store.auth import passwords
-from store.raft.replica import Replica
+from balsa_store.auth import passwords
+from balsa_store.raft.core.replica import Replica
 from tests.sim.cluster.faults import Faults
 from tests.sim.cluster.plan import Step
 from tests.sim.cluster.process import now

@@ -10,7 +10,7 @@ import asyncio
 import itertools
 from dataclasses import dataclass
 
-from store.mvcc.errors import Code
+from balsa_store.mvcc.errors import Code
 from tests.sim.cluster.plan import Step
 from tests.sim.cluster.process import now
 from tests.sim.store.services import keys

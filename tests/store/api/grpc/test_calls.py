@@ -11,13 +11,13 @@ import h2.events
 import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
-from component_base.encodings.protobuf import message_field
-from component_base.transport.http2_frames import SETTING_HEADER_TABLE_SIZE
-from store.api.grpc import server
-from store.api.grpc.header_block import TRAILERS_OK
-from store.api.grpc.keepalive import PingPolicy
-from store.api.service import StoreService
-from store.raft import RaftConfig
+from balsa_base.encodings.protobuf import message_field
+from balsa_base.transport.http2_frames import SETTING_HEADER_TABLE_SIZE
+from balsa_store.api.grpc import server
+from balsa_store.api.grpc.header_block import TRAILERS_OK
+from balsa_store.api.grpc.keepalive import PingPolicy
+from balsa_store.raft import RaftConfig
+from balsa_store.service.service import StoreService
 from tests.store.api.grpc.peer import Peer, Refused, framed
 from tests.store.api.grpc.test_methods import refusal
 from tests.store.members import Cluster
@@ -310,7 +310,7 @@ async def test_transactions_nest_as_deeply_as_the_limit_of_operations_allows(pee
 
 
 async def test_a_member_starts_again_after_it_was_offered_a_huge_peer_url(member, monkeypatch) -> None:
-    monkeypatch.setattr("store.api.main.RaftConfig", partial(RaftConfig, catch_up_entries=1))
+    monkeypatch.setattr("balsa_store.member.main.RaftConfig", partial(RaftConfig, catch_up_entries=1))
     await member.terminate()
     member.flags = ["--snapshot-count=5"]
     await member.start()

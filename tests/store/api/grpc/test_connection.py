@@ -10,13 +10,13 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from component_base.transport import http2_frames as f
-from component_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
-from store.api.grpc import connection as c
-from store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES
-from store.api.grpc.connection import Connection
-from store.api.grpc.events import ConnectionFailed, DataReceived, Event, RequestStarted, StreamReset
-from store.api.grpc.header_block import RESPONSE, TRAILERS_OK
+from balsa_base.transport import http2_frames as f
+from balsa_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
+from balsa_store.api.grpc import connection as c
+from balsa_store.api.grpc.call import MAX_MESSAGE_BYTES, PREFIX_BYTES
+from balsa_store.api.grpc.connection import Connection
+from balsa_store.api.grpc.events import ConnectionFailed, DataReceived, Event, RequestStarted, StreamReset
+from balsa_store.api.grpc.header_block import RESPONSE, TRAILERS_OK
 
 HEADERS = [
     (":method", "POST"),

@@ -8,10 +8,16 @@ from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 from hyperframe import frame as hf
 
-from component_base.transport import http2_frames as f
-from store.api.grpc import header_block
-from store.api.grpc.connection import Connection
-from store.api.grpc.events import ConnectionFailed, DataReceived, PongReceived, RequestStarted, StreamReset
+from balsa_base.transport import http2_frames as f
+from balsa_store.api.grpc import header_block
+from balsa_store.api.grpc.connection import Connection
+from balsa_store.api.grpc.events import (
+    ConnectionFailed,
+    DataReceived,
+    PongReceived,
+    RequestStarted,
+    StreamReset,
+)
 
 DATA, HEADERS, PRIORITY, RESET, SETTINGS, PUSH, PING, GOAWAY, WINDOW, CONTINUATION = range(10)
 PROTOCOL, FLOW_CONTROL, STREAM_CLOSED, FRAME_SIZE, COMPRESSION, TOO_MUCH = 1, 3, 5, 6, 9, 11

@@ -15,8 +15,8 @@ import pytest_asyncio
 from aetcd.rpc import kv_pb2, rpc_pb2_grpc
 from aetcd.rpc import rpc_pb2 as pb
 
-from component_base.transport import http2_frames as f
-from store.api.grpc.header_block import literal
+from balsa_base.transport import http2_frames as f
+from balsa_store.api.grpc.header_block import literal
 from tests.support.waiting import stretched
 
 from ...conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd

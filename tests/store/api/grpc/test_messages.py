@@ -11,19 +11,19 @@ from google.protobuf.message import Message
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from component_base.encodings.protobuf import Malformed
-from store.api import auth_messages as a
-from store.api import messages as m
-from store.api.grpc import auth_rows
-from store.api.grpc import responses as encode
-from store.api.grpc.protobuf import read
-from store.api.grpc.unary import UNARY
-from store.api.grpc.watch import watch_messages
-from store.api.machine import LeaseResult
-from store.auth.messages import Permission
-from store.mvcc import messages as kv
-from store.raft.interface import Member
-from store.watch.stream import WatchResponse, make_batch
+from balsa_base.encodings.protobuf import Malformed
+from balsa_store.api.grpc import auth_rows
+from balsa_store.api.grpc import responses as encode
+from balsa_store.api.grpc.protobuf import read
+from balsa_store.api.grpc.unary import UNARY
+from balsa_store.api.grpc.watch import watch_messages
+from balsa_store.auth.messages import Permission
+from balsa_store.mvcc import messages as kv
+from balsa_store.raft.interface import Member
+from balsa_store.service import auth_messages as a
+from balsa_store.service import messages as m
+from balsa_store.state.machine import LeaseResult
+from balsa_store.watch.stream import WatchResponse, make_batch
 
 REQUESTS: dict[str, tuple[Message, kv.Request]] = {
     "range": (

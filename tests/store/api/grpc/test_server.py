@@ -13,9 +13,9 @@ import pytest_asyncio
 from aetcd.rpc import rpc_pb2 as pb
 from aetcd.rpc import rpc_pb2_grpc
 
-from component_base.transport import http2_frames as f
-from store.api.grpc.call import framed
-from store.api.grpc.header_block import literal
+from balsa_base.transport import http2_frames as f
+from balsa_store.api.grpc.call import framed
+from balsa_store.api.grpc.header_block import literal
 from tests.support.waiting import eventually, stretched
 
 from ...conftest import BalsaCluster, TlsFiles, balsa_cluster

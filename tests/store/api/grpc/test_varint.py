@@ -8,13 +8,13 @@ from aetcd.rpc import rpc_pb2 as pb
 from google.protobuf.wrappers_pb2 import BytesValue, Int64Value
 from msgspec.structs import asdict
 
-from component_base.encodings.protobuf import Malformed, number_field
-from store.api.grpc import (
+from balsa_base.encodings.protobuf import Malformed, number_field
+from balsa_store.api.grpc import (
     requests,  # noqa: F401  (declares the field numbers)
     responses,
 )
-from store.api.grpc.protobuf import read
-from store.mvcc.messages import PutRequest, Record
+from balsa_store.api.grpc.protobuf import read
+from balsa_store.mvcc.messages import PutRequest, Record
 
 EDGES = [2**bits + offset for bits in (7, 14, 21) for offset in (-1, 0, 1)]
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.meta import Object
-from node.dns.names import HOST_NAME
+from balsa_control_plane.api.meta import Object
+from balsa_node.dns.names import HOST_NAME
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer, patch
 from tests.support.ports import free_port

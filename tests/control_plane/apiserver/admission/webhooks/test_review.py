@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.admission.webhooks.client import url_of
-from control_plane.apiserver.admission.webhooks.configuration import Endpoint
-from control_plane.apiserver.admission.webhooks.errors import denied
-from control_plane.apiserver.admission.webhooks.review import BadAnswer, read_answer, review_version
+from balsa_control_plane.apiserver.admission.webhooks.client import url_of
+from balsa_control_plane.apiserver.admission.webhooks.configuration import Endpoint
+from balsa_control_plane.apiserver.admission.webhooks.errors import denied
+from balsa_control_plane.apiserver.admission.webhooks.review import BadAnswer, read_answer, review_version
 
 PATCH = base64.b64encode(b'[{"op": "remove", "path": "/x"}]').decode()
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from component_base.program.process import FatalError
-from control_plane.apiserver.storage.encryption.configuration import load
-from control_plane.apiserver.watch_cache.feed import Feed
+from balsa_base.program.process import FatalError
+from balsa_control_plane.apiserver.storage.encryption.configuration import load
+from balsa_control_plane.apiserver.watch_cache.feed import Feed
 from tests.control_plane.apiserver.local import Local
 
 pytestmark = pytest.mark.costly

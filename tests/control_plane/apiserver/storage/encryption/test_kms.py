@@ -16,14 +16,14 @@ import pytest
 import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from certs import tls
-from component_base.encodings.protobuf import Malformed, delimited, fields
-from control_plane.apiserver.storage.encryption import configuration, reload
-from control_plane.apiserver.storage.encryption.client import EncryptingClient, Values
-from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
-from control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
-from control_plane.apiserver.storage.encryption.kms_service import GrpcService
-from control_plane.apiserver.storage.encryption.kms_wire import (
+from balsa_base.encodings.protobuf import Malformed, delimited, fields
+from balsa_certs import tls
+from balsa_control_plane.apiserver.storage.encryption import configuration, reload
+from balsa_control_plane.apiserver.storage.encryption.client import EncryptingClient, Values
+from balsa_control_plane.apiserver.storage.encryption.errors import CannotDecrypt
+from balsa_control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
+from balsa_control_plane.apiserver.storage.encryption.kms_service import GrpcService
+from balsa_control_plane.apiserver.storage.encryption.kms_wire import (
     KmsFailed,
     Sealed,
     decode_map,
@@ -32,9 +32,9 @@ from control_plane.apiserver.storage.encryption.kms_wire import (
     encode_object,
     one,
 )
-from control_plane.apiserver.storage.encryption.transformer import Scope, Transformer, Transformers
-from store.client.errors import Unavailable
-from store.client.types import Op
+from balsa_control_plane.apiserver.storage.encryption.transformer import Scope, Transformer, Transformers
+from balsa_store.client.errors import Unavailable
+from balsa_store.client.types import Op
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS
 from tests.store.in_memory import MemoryStore
@@ -293,7 +293,7 @@ async def test_a_value_whose_seed_is_its_key_is_read_and_is_stale_once_there_is_
 
 
 async def test_the_oldest_seed_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.MAX_SEEDS", 2)
+    monkeypatch.setattr("balsa_control_plane.apiserver.storage.encryption.kms.MAX_SEEDS", 2)
     writer, values = provider(service := FakeService(), [0.0]), []
     for name in "abc":
         service.key_id = name
@@ -351,7 +351,9 @@ class RetiringService(FakeService):
 @pytest.fixture
 def retiring(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Local, RetiringService]]:
     service = RetiringService()
-    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.GrpcService", lambda *_: service)
+    monkeypatch.setattr(
+        "balsa_control_plane.apiserver.storage.encryption.kms.GrpcService", lambda *_: service
+    )
     monkeypatch.setattr(configuration, "KmsProvider", VirtualTimeProvider)
     kms = {"kms": {"apiVersion": "v2", "name": "k", "endpoint": f"unix://{tmp_path}/socket"}}
     document = {"apiVersion": configuration.API_VERSION, "kind": configuration.KIND}
@@ -412,7 +414,9 @@ def test_a_reload_waits_until_its_new_service_is_healthy(tmp_path: Path, monkeyp
         path.write_text(yaml.safe_dump(document | {"resources": [entry]}))
 
     path, service = tmp_path / "encryption.yaml", FakeService()
-    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.GrpcService", lambda *_: service)
+    monkeypatch.setattr(
+        "balsa_control_plane.apiserver.storage.encryption.kms.GrpcService", lambda *_: service
+    )
     configure()
     flags = (f"--encryption-provider-config={path}", "--encryption-provider-config-automatic-reload")
     with Local(tmp_path, *flags) as api:
@@ -463,7 +467,7 @@ async def test_a_refusal_by_an_unhealthy_service_counts_as_an_outage() -> None:
 async def test_the_oldest_refusal_is_forgotten_beyond_the_limit(
     monkeypatch, limit: int, calls: list[str]
 ) -> None:
-    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.MAX_SEEDS", limit)
+    monkeypatch.setattr("balsa_control_plane.apiserver.storage.encryption.kms.MAX_SEEDS", limit)
     service = RetiringService()
     reader, oldest = provider(service, [0.0]), await encrypted_with("oldest")
     await reader.prepare(oldest)
@@ -493,7 +497,7 @@ async def test_only_a_new_service_holds_up_a_reload(
         service.health = "down" if endpoint.endswith(failing) else "ok"
         return service
 
-    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.GrpcService", connect)
+    monkeypatch.setattr("balsa_control_plane.apiserver.storage.encryption.kms.GrpcService", connect)
     path, refill = tmp_path / "encryption.yaml", AsyncMock()
     configure("old")
     encryption = reload.Encryption(path)

@@ -11,16 +11,22 @@ import pytest
 import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from control_plane.api.meta import Object
-from control_plane.apiserver.reloading import RELOAD_INTERVAL_S
-from control_plane.apiserver.storage.encryption import client, masked_rules
-from control_plane.apiserver.storage.encryption.client import Values
-from control_plane.apiserver.storage.encryption.configuration import load
-from control_plane.apiserver.storage.encryption.errors import BadConfiguration, CannotDecrypt
-from control_plane.apiserver.storage.encryption.providers import AesCbc, AesGcm, Identity, Provider, Secretbox
-from control_plane.apiserver.storage.encryption.reload import Encryption
-from control_plane.apiserver.storage.encryption.transformer import Transformer
-from store.client.types import (
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.apiserver.reloading import RELOAD_INTERVAL_S
+from balsa_control_plane.apiserver.storage.encryption import client, masked_rules
+from balsa_control_plane.apiserver.storage.encryption.client import Values
+from balsa_control_plane.apiserver.storage.encryption.configuration import load
+from balsa_control_plane.apiserver.storage.encryption.errors import BadConfiguration, CannotDecrypt
+from balsa_control_plane.apiserver.storage.encryption.providers import (
+    AesCbc,
+    AesGcm,
+    Identity,
+    Provider,
+    Secretbox,
+)
+from balsa_control_plane.apiserver.storage.encryption.reload import Encryption
+from balsa_control_plane.apiserver.storage.encryption.transformer import Transformer
+from balsa_store.client.types import (
     DeleteRangeResponse,
     Event,
     KeyValue,

@@ -1,0 +1,134 @@
+"""Applies the settings of `balsa up` to an existing cluster: those that are given change, and all others stay as
+stored. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from balsa_launcher import settings
+from balsa_launcher.cluster_spec import ClusterSpec, NodeShape
+from balsa_launcher.components.store_for_pods import ALL_KEYS
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.role import Role
+from balsa_launcher.settings.kinds import ON, Setting
+
+_OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
+_OF_THE_STORE = (
+    *("store_only", "stores", "store", "flags", "auto_compaction_retention"),
+    *("port", "plain_http", "tls_san"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeRequest:
+    """What `balsa up` is asked to change. `chosen` has values by the key of their setting. `reset` has keys and
+    COMPONENT=--FLAG, which return to their defaults. A new cluster gets `preferred_ranges` where it has network
+    namespaces, and `fill` writes its data before its processes start.
+    """
+
+    chosen: Mapping[str, Any]
+    reset: tuple[str, ...] = ()
+    delete_volumes: bool = False
+    preferred_ranges: Mapping[str, str] = field(default_factory=dict)
+    fill: Callable[[ClusterSpec, Progress], None] | None = None
+    move_data: bool = False  # copy the data to another store
+    source: str = ""  # the file from which `fill` takes the data
+
+
+def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
+    """Return the cluster's specification with the requested settings changed or reset. Raises ClusterError for a
+    change that an existing cluster cannot make.
+    """
+    changed = spec
+    for name in wish.reset:
+        component, _, flag = name.partition("=")
+        changed = changed.without_flags(component, [flag]) if flag else settings.apply(changed, {name: None})
+    changed = settings.apply(changed, wish.chosen)
+    if not changed.store_namespaces():  # Pods that get credentials again later must not inherit all keys.
+        changed = settings.apply(changed, {"store_for_pods_keys": None})
+    if spec.etcd_servers and not changed.etcd_servers and spec.is_compaction_off():
+        # The user compacted the etcd, but nobody would compact Balsa's own store.
+        changed = changed.without_flags("apiserver", ["--etcd-compaction-interval"])
+        changed = settings.apply(changed, {"flags": wish.chosen.get("flags", {})})
+    if why := _refusal_of_kind(spec, changed):
+        raise ClusterError(f"{why}; nothing was changed. For another cluster beside it, add --name NAME")
+    for setting, old, new in _changed_settings(spec, changed):
+        if why := setting.refusal(old, new):
+            raise ClusterError(why)
+        if why := _why_server_refuses_setting(spec, changed, setting):
+            raise ClusterError(f"--{setting.name}: {why}; nothing was changed")
+    return changed
+
+
+def _refusal_of_kind(spec: ClusterSpec, changed: ClusterSpec) -> str:
+    """Return why a cluster cannot switch between a whole cluster and one made with --store-only, or "" if it
+    does not change. A whole cluster would lose its pods, and a plain store has keys that no API server wrote."""
+    if spec.is_store_only == changed.is_store_only:
+        return ""
+    if spec.is_store_only:
+        return "this cluster was made with --store-only, and cannot become a full cluster"
+    return "--store-only: this is a full cluster; use `balsa env` to connect to its store"
+
+
+def _why_server_refuses_setting(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:
+    if spec.role is Role.JOINED_SERVER and setting.key in _OF_FIRST_MACHINE:
+        instead = ", and `balsa join` on another machine adds a node" if setting.key == "nodes" else ""
+        return f"only the cluster's first machine has this setting{instead}"
+    if setting.key == "stores" and (spec.other_servers() or spec.role is Role.JOINED_SERVER):
+        return "the store has one member on each control-plane machine; `balsa join` adds one"
+    if (
+        setting.key == "listen"
+        and changed.outside()[1] != spec.outside()[1]
+        and (spec.other_servers() or spec.role is Role.JOINED_SERVER)
+    ):
+        return f"all control-plane machines listen at port {spec.outside()[1]}"
+    return ""
+
+
+def refusal(spec: ClusterSpec, wish: ChangeRequest) -> str:
+    """Return why the flags given to `balsa up` do not apply to this kind of cluster (one on an existing etcd,
+    or one made with --store-only), or "" if they do."""
+    if spec.etcd_servers and "stores" in wish.chosen:
+        return "--stores: no member of Balsa's store runs on an existing etcd; `etcdctl member` changes its members"
+    if (spec.is_store_only or wish.chosen.get("store_only") == ON) and (other := _beyond_the_store(wish)):
+        return f"{other} does not apply to a cluster made with --store-only"
+    if wish.chosen.get("store_for_pods_keys") == ALL_KEYS and not (spec.store_namespaces() or wish.fill):
+        return "--store-for-pods-keys needs --store-for-pods"
+    return ""
+
+
+def _beyond_the_store(request: ChangeRequest) -> str:
+    """Return the first flag given to `balsa up` that concerns something other than the store, or "" if there
+    is none."""
+    keys = (each.partition("=")[0] for each in (*request.chosen, *request.reset))
+    named = [f"--{key.replace('_', '-')}" for key in keys if key not in _OF_THE_STORE]
+    named += [f"--flag {each}" for each in request.chosen.get("flags", ()) if each != "store"]
+    return next(iter(named), "")
+
+
+def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
+    """Yield one line, as "name: old → new", for each setting that differs between two specifications of a
+    cluster."""
+    for setting, old, new in _changed_settings(before, after):
+        yield f"{setting.name}: {old if old != '' else setting.default} → {new if new != '' else setting.default}"
+    for number in range(1, after.counts["nodes"] + 1):
+        if (old_shape := before.node_shape(number)) != (new_shape := after.node_shape(number)):
+            yield f"labels and taints of node-{number}: {_shape_text(old_shape)} → {_shape_text(new_shape)}"
+    old_flags, new_flags = map(settings.further_flags, (before, after))
+    for component in sorted({*old_flags, *new_flags}):
+        old, new = (" ".join(each.get(component, [])) or "none" for each in (old_flags, new_flags))
+        if old != new:
+            yield f"flags of {component}: {old} → {new}"
+
+
+def _shape_text(shape: NodeShape) -> str:
+    return " ".join([*map("=".join, shape.labels.items()), *shape.taints]) or "none"
+
+
+def _changed_settings(before: ClusterSpec, after: ClusterSpec) -> Iterator[tuple[Setting, Any, Any]]:
+    for setting in settings.by_key().values():
+        if (old := setting.get(before)) != (new := setting.get(after)):
+            yield setting, old, new

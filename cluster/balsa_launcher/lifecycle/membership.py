@@ -1,0 +1,162 @@
+"""Compare the store's own list of members with the members that the cluster is to have, and with their files.
+
+`etcdctl member` and deleted directories make them differ. While the store has a leader, `balsa up` repairs that
+(`store_repair`). Without one, only `balsa up --cluster-reset` can (`store_reset`). A store that
+several machines may share is left to `health.machine_status`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any
+
+from balsa_base.program.waiting import Polls
+from balsa_launcher import health
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import NotRunning, Unavailable
+from balsa_launcher.health import absences
+from balsa_launcher.home import Home
+from balsa_launcher.role import Role
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import store_members
+
+_ELECTION_S = 4.0  # a store with a mismatch gets this long to elect a leader, and longer on a busy machine
+
+_Member = Mapping[str, Any]  # an entry of etcd's member list
+
+
+class Kind(Enum):
+    REMOVED = auto()
+    WIPED = auto()  # it runs on without its files
+    MISADDRESSED = auto()
+    UNSTARTED = auto()  # it was added by hand
+    FOREIGN = auto()  # it was added and started by hand, which matters only when there is no leader
+
+
+@dataclass(frozen=True, slots=True)
+class Mismatch:
+    kind: Kind
+    name: str
+    says: str
+    remedy: str
+    member_id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    leader: str = ""
+    mismatches: tuple[Mismatch, ...] = ()
+    unlisted: tuple[str, ...] = ()  # they run, and are about to join or to learn of their removal
+    dead_end: str = ""  # why neither waiting nor a plain `balsa up` helps, with the remedy
+    stalled: str = ""  # why there is no majority until a fault ends, though enough members run
+
+    @property
+    def problem(self) -> str:
+        return self.dead_end or self.stalled
+
+
+def survey(home: Home, spec: ClusterSpec) -> Survey:
+    """Examine the store of a running cluster. Raises NotRunning, ClusterError."""
+    if not is_local(spec):
+        return Survey()
+    for _ in Polls(_ELECTION_S, health.POLL_INTERVAL_S):
+        found, is_certain = _look(home, spec)
+        if is_certain:
+            break
+    return found
+
+
+def is_local(spec: ClusterSpec) -> bool:
+    """Tell whether the cluster has a store of its own, which no other machine may share."""
+    return spec.role is Role.STANDALONE and not spec.etcd_servers
+
+
+def peer_urls(spec: ClusterSpec) -> dict[str, str]:
+    """Return the URL at which each member of a local store listens for its peers."""
+    return {name: f"https://127.0.0.1:{spec.ports[f'{name}/peer']}" for name in spec.store_names()}
+
+
+@contextmanager
+def naming_dead_end(home: Home) -> Iterator[None]:
+    """If the block finds the cluster stopped or unavailable, and its store cannot recover, raise that instead."""
+    try:
+        yield
+    except NotRunning as error:
+        if (spec := spec_file.load(home)) and (loss := store_members.loss(home, spec)):
+            raise NotRunning(f"no cluster is running in {home.root}, and none can start: {loss}") from error
+        raise
+    except Unavailable as error:
+        if (spec := spec_file.load(home)) and (problem := survey(home, spec).problem):
+            raise Unavailable(problem) from error
+        raise
+
+
+def _look(home: Home, spec: ClusterSpec) -> tuple[Survey, bool]:
+    """Ask the members once. Return the result, and False if an election may still change it."""
+    urls = peer_urls(spec)
+    rows = [row for row in health.processes(home) if row["name"] in urls]
+    statuses = dict(health.store_statuses(home, rows))
+    leader, away = health.store_leader(statuses.items()), absences.find(rows)
+    newest = leader or max(statuses, key=lambda name: int(statuses[name].get("raftIndex", 0)), default="")
+    members = other_servers.members(ClusterClient(home, spec), spec.store_members()[newest]) if newest else []
+    wiped = [name for name in statuses if not store_members.has_data(home.stores / name)]
+    removed = {each.name: each for each in away if each.state == absences.REMOVED}
+    mismatches = (
+        *(Mismatch(Kind.REMOVED, name, f"is {each.state}", each.remedy) for name, each in removed.items()),
+        *_compare(members, urls, wiped),
+    )
+    running = [row["name"] for row in rows if row["pid"]]
+    if loss := store_members.loss(home, spec, removed, running):
+        return Survey(leader, dead_end=loss), True
+    if any(int(each.get("leader") or 0) for each in statuses.values()):
+        listed = {each.get("name") for each in members}
+        unlisted = (row["name"] for row in rows if row["name"] not in listed and not health.absence(row))
+        own = tuple(each for each in mismatches if each.kind is not Kind.FOREIGN)
+        return Survey(leader, own, tuple(unlisted)), True
+    # A member that is away, or still reads its log, may bring the majority back.
+    is_complete = statuses.keys() | removed.keys() >= urls.keys()
+    causes = [each for each in mismatches if each.kind in (Kind.MISADDRESSED, Kind.FOREIGN)]
+    if not (is_complete and causes):
+        empty = [it for it in urls if it not in statuses and not store_members.has_data(home.stores / it)]
+        return Survey(mismatches=mismatches, stalled=_stalled(len(urls), away, empty)), True
+    named = "; ".join(f"{each.name} {each.says}" for each in causes)
+    text = f"the store elects no leader, and so cannot change its members: {named}. {store_members.RESET}"
+    return Survey(dead_end=text), False
+
+
+def _stalled(count: int, away: Sequence[absences.Absence], empty: Sequence[str]) -> str:
+    """Say so if the members without data cannot rejoin until others are back, or else return "". Pure."""
+    removed = {each.name for each in away if each.state == absences.REMOVED}
+    held = [each for each in away if each.state not in (absences.DOWN, absences.REMOVED)]
+    waiting = sorted(set(empty) - removed - {each.name for each in held})
+    if not (held and waiting) or 2 * (len(held) + len(waiting)) < count - len(removed):
+        return ""
+    cause = f"the data of {' and '.join(waiting)} is missing, and only a majority can replace it"
+    return f"The store has no majority: {cause}. {absences.describe(held)}"
+
+
+def _compare(
+    members: Sequence[_Member], urls: Mapping[str, str], wiped: Collection[str]
+) -> Iterator[Mismatch]:
+    """Yield what is wrong with the listed members, given the peer URLs of the cluster's own. Pure."""
+    for member in members:
+        name, listed, id_ = member.get("name", ""), member.get("peerURLs", ()), member.get("ID", "")
+        at = ", ".join(listed)
+        if name in urls and urls[name] not in listed:
+            says = f"is listed with the peer URL {at}, but listens at {urls[name]}"
+            yield Mismatch(Kind.MISADDRESSED, name, says, "`balsa up` corrects the list", id_)
+        if name in wiped:
+            says = "runs, but its data is missing from the disk"
+            yield Mismatch(Kind.WIPED, name, says, "`balsa up` replaces it with a new member")
+        if name in urls or any(url in listed for url in urls.values()):
+            continue
+        if not name:
+            says = f"was added at {at}, and has never started"
+            yield Mismatch(Kind.UNSTARTED, f"member {int(id_):x}", says, "`balsa up` removes it", id_)
+        elif not member.get("isLearner"):
+            says = f"at {at} counts for the majority, and is no process of this cluster"
+            yield Mismatch(Kind.FOREIGN, f"member {name!r}", says, "start it if it is stopped")

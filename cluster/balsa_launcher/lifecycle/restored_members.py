@@ -1,0 +1,78 @@
+"""Turns members that `balsa store snapshot restore` wrote into an empty state directory back into a backup.
+
+Such a directory has the store's data, but no settings and no certificates. `balsa up` creates those by starting
+from the backup, as with `--from`. That start can fail or be killed, so an empty file marks the backup as pending
+until a cluster exists. Otherwise the next `balsa up` would start an empty store.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+from pathlib import Path
+
+from balsa_certs.files import write_atomic
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import layout, set_aside
+from balsa_launcher.supervisor import store_members
+
+_FOLDER = "restored"
+
+
+def as_backup(home: Home, progress: Progress) -> Path | None:
+    """If the state directory has only restored members, move them to set-aside/, and return a backup of their
+    data. Return the same backup until a cluster exists. Raises ClusterError."""
+    path = home.set_aside / _FOLDER / "backup.db"
+    if members := _restored(home):
+        _set_aside(home, members[0], path)
+        progress.say(f"{home.root} has restored members but no cluster; their data is now in {path}")
+        return path
+    if layout.holds_cluster(home):
+        finish(home)
+    elif all(map(os.path.exists, (_pending(home), path))):
+        progress.say(
+            f"no cluster has started from the restored members yet; to do without them, delete {_pending(home)}"
+        )
+        return path
+    return None
+
+
+def finish(home: Home) -> None:
+    """Record that a cluster has started, so that a later new cluster does not begin with the backup."""
+    with contextlib.suppress(OSError):
+        _pending(home).unlink()
+
+
+def _pending(home: Home) -> Path:
+    return home.set_aside / _FOLDER / "pending"
+
+
+def _set_aside(home: Home, member: Path, path: Path) -> None:
+    from balsa_store.cli import snapshot_command  # Few starts need this slow import.
+
+    try:
+        for each in (home.set_aside, path.parent):
+            each.mkdir(mode=0o700, exist_ok=True)
+        with contextlib.redirect_stdout(io.StringIO()):
+            if snapshot_command.main(["save", str(path), f"--data-dir={member}"]):
+                raise ClusterError(
+                    f"cannot read {member}; delete {home.stores}, and run `balsa up --from BACKUP`"
+                )
+        write_atomic(_pending(home), b"")
+        set_aside.keep(home, _FOLDER)
+    except OSError as error:
+        raise ClusterError(f"cannot move the restored members to {path.parent}: {error.strerror}") from error
+
+
+def _restored(home: Home) -> list[Path]:
+    """Return the members with data, provided that there is no cluster and none of them has ever run."""
+    try:
+        if home.spec.exists() or home.pki.exists():
+            return []
+        members = sorted(filter(store_members.has_data, home.stores.glob("store-*")))
+        return [] if any((each / "member" / "wal").exists() for each in members) else members
+    except OSError:  # `balsa up` reports a directory that it cannot read.
+        return []

@@ -1,0 +1,215 @@
+"""`balsa up --cluster-reset` on a single machine: make a new store from the newest data that is left.
+
+The revision is raised and the history dropped, so that every client lists again. No data is deleted. In `store/`:
+
+    store-N.rescued            a snapshot of a member that ran without its files
+    store-reset.part/          the new members, being written; the next attempt begins again
+    store-reset/               they are complete; the store does not start until all are in their places
+    store-N.before-reset-K     what was there before
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from balsa_base.program import durability
+from balsa_launcher import health, stop
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.health import absences
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import membership
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import spec_file
+from balsa_launcher.supervisor import store_members
+from balsa_store.backup import etcd_restore, recovery, snapshot_file
+from balsa_store.cli import snapshot_command
+from balsa_store.mvcc.snapshot import Damaged
+from balsa_store.raft.errors import StorageError
+from balsa_store.raft.membership import Membership
+from balsa_store.state.machine import StoreMachine
+
+# This exceeds the revisions that the lost members can have written unseen by the others.
+REVISION_BUMP = 1_000_000_000
+_NEEDLESS = "--cluster-reset: the store has not lost its majority permanently; nothing was changed"
+
+
+@dataclass(frozen=True, slots=True)
+class _Copy:
+    name: str
+    machine: StoreMachine
+    last_entry: tuple[int, int]  # its term and index
+    committed_revision: int
+    has_wrong_urls: bool = False  # it lists a voter at a URL where no process of the cluster listens for it
+
+
+def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    """Replace a store that cannot recover, and leave the cluster stopped. Raises ClusterError."""
+    if home.is_running():
+        if not membership.survey(home, spec).dead_end:
+            raise ClusterError(_NEEDLESS)
+        rescue(home, spec)
+        with progress.during("stopping"):
+            stop.stop(home)
+    lock = home.take_lock()
+    try:
+        if not store_members.reset_directory(home).exists():
+            _build(home, spec, _newest_copy(home, spec, progress))
+        _install(home, spec, progress)
+    except (OSError, StorageError, Damaged, snapshot_file.BadSnapshot) as error:
+        raise ClusterError(f"cannot reset the store: {error}; see docs/guides/store-recovery.md") from error
+    finally:
+        os.close(lock)
+    progress.done("store reset")
+
+
+def replace_store(home: Home, spec: ClusterSpec, machine: StoreMachine, progress: Progress) -> None:
+    """Replace the store by one with this state, and leave the cluster stopped. The new revision is above every
+    revision of the old members that can still be read. Raises ClusterError."""
+    if home.is_running():
+        rescue(home, spec)
+        with progress.during("stopping"):
+            stop.stop(home)
+    lock = home.take_lock()
+    try:
+        if store_members.reset_directory(home).exists():
+            _install(home, spec, progress)  # Finish an interrupted reset, so that all members have one state.
+        if (behind := _highest_revision(home, spec) - machine.store.revision) > 0:
+            etcd_restore.bump_revision(machine, behind)
+        home.stores.mkdir(mode=0o700, exist_ok=True)
+        _build(home, spec, machine)
+        _install(home, spec, progress)
+    except (OSError, StorageError, Damaged) as error:
+        raise ClusterError(f"cannot replace the store: {error}; see docs/guides/store-recovery.md") from error
+    finally:
+        os.close(lock)
+    progress.done("backup restored")
+
+
+def _highest_revision(home: Home, spec: ClusterSpec) -> int:
+    revisions = [0]
+    for name in spec.store_names():
+        # Damaged files are a reason to restore a backup, so they must not prevent it.
+        with suppress(OSError, StorageError, Damaged, snapshot_file.BadSnapshot):
+            if (file := store_members.rescued(home, name)).exists():
+                revisions.append(snapshot_file.load(file).store.revision)
+            if store_members.has_data(home.stores / name):
+                revisions.append(recovery.load(home.stores / name, True)[0].store.revision)
+    return max(revisions)
+
+
+def newest_state(home: Home, spec: ClusterSpec) -> StoreMachine | None:
+    """Load the most up-to-date state of this machine's stopped members, or return None if none has data. Raises
+    StorageError, Damaged, OSError."""
+    newest = _most_up_to_date(list(_copies(home, spec)))
+    return newest.machine if newest else None
+
+
+def newest_member(home: Home, spec: ClusterSpec) -> str | None:
+    """Return the name of the stopped member with the most up-to-date directory. Raises StorageError, Damaged,
+    OSError."""
+    directories = filter(store_members.has_data, (home.stores / name for name in spec.store_names()))
+    newest = _most_up_to_date([_read_copy(directory, {}) for directory in directories])
+    return newest.name if newest else None
+
+
+def rescue(home: Home, spec: ClusterSpec) -> None:
+    """Save the data of the members that run without their files, since it ends with them. Raises ClusterError."""
+    rows = health.processes(home)
+    running = (row["name"] for row in health.store_rows(rows) if row["pid"])
+    wiped = [name for name in running if not store_members.has_data(home.stores / name)]
+    if away := absences.describe(each for each in absences.find(rows) if each.name in wiped):
+        raise ClusterError(
+            f"a member's data is only in its memory, and cannot be saved; nothing was changed. {away}"
+        )
+    pki = home.pki
+    tls = (f"--cacert={pki}/store-ca.crt", f"--cert={pki}/store-client.crt", f"--key={pki}/store-client.key")
+    for name in wiped:
+        (home.stores / name).mkdir(
+            mode=0o700, parents=True, exist_ok=True
+        )  # for the member's temporary files
+        file, url = store_members.rescued(home, name), spec.store_members()[name]
+        if snapshot_command.main(["save", str(file), f"--endpoints={url}", *tls]):
+            raise ClusterError(
+                f"the data of {name} is only in its memory, and cannot be saved; nothing was changed. To continue "
+                f"without that data, run `balsa kill {name}` first"
+            )
+        durability.sync_directory(home.stores)
+
+
+def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMachine:
+    """Load the most up-to-date copy. Raises ClusterError if there is none, or no need for a reset."""
+    loss = store_members.loss(home, spec)
+    newest = _most_up_to_date(list(_copies(home, spec)))
+    if newest is None:
+        raise ClusterError(loss or _NEEDLESS)
+    if not (loss or newest.has_wrong_urls):
+        raise ClusterError(_NEEDLESS)
+    revision = newest.machine.store.revision
+    progress.say(
+        f"the new store has the data of {newest.name} at revision {revision}; any later write is lost"
+    )
+    return newest.machine
+
+
+def _most_up_to_date(copies: list[_Copy]) -> _Copy | None:
+    """Choose by the term and index of the last entry, as an election does (Raft §5.4.1). The revision would favour
+    a deposed leader, whose last writes were never committed.
+
+    A copy that lacks a committed revision of another is left out first. It may be from before an earlier reset or
+    restore, at which the terms began again.
+    """
+    committed = max((each.committed_revision for each in copies), default=0)
+    complete = (each for each in copies if each.machine.store.revision >= committed)
+    return max(complete, key=lambda each: (each.last_entry, each.machine.store.revision), default=None)
+
+
+def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
+    urls = membership.peer_urls(spec)
+    for name in urls:
+        if (file := store_members.rescued(home, name)).exists():
+            machine = snapshot_file.load(file)
+            yield _Copy(name, machine, snapshot_file.last_entry(file), machine.store.revision)
+        if store_members.has_data(home.stores / name):
+            yield _read_copy(home.stores / name, urls)
+
+
+def _read_copy(directory: Path, urls: Mapping[str, str]) -> _Copy:
+    machine, status, committed_revision, committed_members, _ = recovery.read(directory)
+    # A voter counts until its removal is committed, which may be impossible without it.
+    members = (*committed_members.sorted(), *status.members)
+    voters = (each for each in members if each.started and not each.is_learner)
+    has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
+    last_entry = status.applied_term, status.applied_index
+    return _Copy(directory.name, machine, last_entry, committed_revision, has_wrong_urls)
+
+
+def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:
+    etcd_restore.bump_revision(machine, REVISION_BUMP)
+    peers = {name: [url] for name, url in membership.peer_urls(spec).items()}
+    ready = store_members.reset_directory(home)
+    shutil.rmtree(draft := ready.with_suffix(".part"), ignore_errors=True)
+    members, seed = Membership.initial(peers, spec.store_token()), secrets.token_bytes()
+    for name in peers:
+        snapshot_command.write_member(draft / name, machine, members, seed)
+    durability.sync_directory(draft)
+    draft.rename(ready)
+    durability.sync_directory(home.stores)
+
+
+def _install(home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    ready = store_members.reset_directory(home)
+    for new in sorted(ready.iterdir()):
+        for old in (home.stores / new.name, store_members.rescued(home, new.name)):
+            if kept := store_members.set_aside(old, "before-reset"):
+                progress.say(f"the previous data of {new.name} is kept in {kept}")
+        new.rename(home.stores / new.name)
+    spec_file.write(home, replace(spec, joining=[]))
+    durability.sync_directory(home.stores)
+    ready.rmdir()

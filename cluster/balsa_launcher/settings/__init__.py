@@ -1,0 +1,47 @@
+"""The settings of `balsa up`, each declared once in `table.SETTINGS`. Pure.
+
+A declaration gives the setting its flag and help text, its place in the stored specification, `--reset`, the line
+that reports a change, and the change itself: the supervisor restarts every process whose flags differ afterwards.
+It also decides what `balsa save` keeps, what all control-plane machines have alike, and what a balsa.yaml may set
+without a question.
+
+table      the declarations
+kinds      their classes
+etcd       those for an existing etcd
+values     applying chosen values to a specification
+conflicts  settings that contradict each other
+removed    what happens to a setting that is removed from a cluster file
+"""
+
+from balsa_launcher.settings.conflicts import conflict, misplaced
+from balsa_launcher.settings.etcd import OF_ETCD
+from balsa_launcher.settings.table import (
+    EGRESS,
+    KUBERNETES_VERSION,
+    MOUNTS,
+    MTUS,
+    NODE_CPU,
+    NODE_MEMORY,
+    PORTS,
+    STORE_ONLY,
+    by_key,
+)
+from balsa_launcher.settings.values import apply, further_flags, risks
+
+__all__ = [
+    "EGRESS",
+    "KUBERNETES_VERSION",
+    "MOUNTS",
+    "MTUS",
+    "NODE_CPU",
+    "NODE_MEMORY",
+    "OF_ETCD",
+    "PORTS",
+    "STORE_ONLY",
+    "apply",
+    "by_key",
+    "conflict",
+    "further_flags",
+    "misplaced",
+    "risks",
+]

@@ -1,0 +1,83 @@
+"""Decides what happens to a setting that is removed from a cluster file. Pure.
+
+A setting whose value opens access returns to its default, so that the cluster is never more open than its file
+says. Any other setting keeps its value, because a slip in an editor must not remove nodes or an encryption key.
+
+Settings are named as `--reset` takes them: by their key, or as COMPONENT=--FLAG.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.settings.table import by_key
+from balsa_launcher.settings.values import apply, further_flags
+
+
+def _always(_value: str) -> bool:
+    return True
+
+
+def _unless_false(value: str) -> bool:
+    return value.lower() not in ("false", "f", "0", "no", "off")
+
+
+# The extra flags that admit more clients, or allow pods more. Each has a test of its value. A flag that can also
+# restrict access, such as --authorization-config, is left out: its default might be more open.
+_OPENING_FLAGS: dict[str, Callable[[str], bool]] = {
+    "--allowed-unsafe-sysctls": _always,
+    "--authentication-config": _always,
+    "--authentication-token-webhook-config-file": _always,
+    "--authorization-mode": lambda modes: "AlwaysAllow" in modes or "Webhook" in modes,
+    "--bind-address": lambda address: not address.startswith("127."),
+    "--disable-admission-plugins": _always,
+    "--enable-bootstrap-token-auth": _unless_false,
+    "--external-ips": _always,
+    "--listen-metrics-urls": _always,
+    "--profiling": _unless_false,
+    "--token-auth-file": _always,
+}
+_OPENING_FAMILIES = ("--oidc-", "--authorization-webhook-")  # The flags of a family need each other.
+
+
+class Outcome(NamedTuple):
+    reset: list[str]
+    kept: list[str]
+
+
+def names(chosen: Mapping[str, Any]) -> list[str]:
+    """List the names of the settings and extra flags in `chosen`, which is as `apply` takes it."""
+    flags = (
+        f"{component}={flag.partition('=')[0]}"
+        for component, given in chosen.get("flags", {}).items()
+        for flag in given
+    )
+    return list(dict.fromkeys([*(key for key in by_key() if key in chosen), *flags]))
+
+
+def decide(spec: ClusterSpec, removed: Iterable[str], still_given: Iterable[str] = ()) -> Outcome:
+    """Sort the `removed` settings of a cluster by whether they are reset. One that has its default is in neither
+    list. `still_given` names the settings that the file or the command line has now."""
+    outcome = Outcome([], [])
+    for name in removed:
+        component, _, flag = name.partition("=")
+        without = spec.without_flags(component, [flag]) if flag else apply(spec, {name: None})
+        changed = [each for each in by_key().values() if each.get(spec) != each.get(without)]
+        if not changed and further_flags(spec) == further_flags(without):
+            continue
+        opens = any(each.opens_access(each.get(spec)) for each in changed)
+        if opens or (flag and _flag_opens_access(spec, name, still_given)):
+            outcome.reset.append(name)
+        else:
+            outcome.kept.append(name)
+    return outcome
+
+
+def _flag_opens_access(spec: ClusterSpec, name: str, still_given: Iterable[str]) -> bool:
+    component, _, flag = name.partition("=")
+    if family := next((each for each in _OPENING_FAMILIES if flag.startswith(each)), None):
+        # While the rest of the family is in use, a flag such as --oidc-required-claim restricts access.
+        return not any(each.startswith(f"{component}={family}") for each in still_given)
+    return flag in _OPENING_FLAGS and _OPENING_FLAGS[flag](spec.flag_value(component, flag, ""))

@@ -1,0 +1,39 @@
+"""Applies the values that a user has chosen to a specification, and lists their risks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from balsa_control_plane.api import releases
+from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_launcher.settings.table import STORE_ONLY, by_key
+
+
+def apply(spec: ClusterSpec, chosen: Mapping[str, Any]) -> ClusterSpec:
+    """Return the specification with the settings in `chosen` applied, by key. Three keys are special: `flags`
+    has extra flags by component, which are applied last; `node_shapes` has the labels and taints of nodes;
+    and `is_of_kind` says that `balsa kind` made the cluster."""
+    known = by_key()
+    # The kind of cluster is set first, since it decides what --port means.
+    for key, value in sorted(chosen.items(), key=lambda each: each[0] != STORE_ONLY.key):
+        if key in ("node_shapes", "is_of_kind"):
+            spec = replace(spec, **{key: value})
+        elif key != "flags":
+            spec = known[key].put(spec, value)
+    for component, flags in chosen.get("flags", {}).items():
+        spec = spec.without_flags(component, flags).with_flags(component, flags)
+    return spec
+
+
+def further_flags(spec: ClusterSpec) -> dict[str, list[str]]:
+    """Return the extra flags that the user has given to each component: the stored ones that no setting of
+    `balsa up` accounts for."""
+    return apply(spec, dict.fromkeys(by_key())).without_flags("apiserver", [releases.FLAG]).flags
+
+
+def risks(values: Mapping[str, Any]) -> list[str]:
+    """List the security risks of these values of settings, given by key: the ways in which they reach beyond
+    the state directory, such as "opens port 80"."""
+    return [risk for key, each in by_key().items() for risk in each.risks(values.get(key))]

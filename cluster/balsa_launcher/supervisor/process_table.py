@@ -1,0 +1,97 @@
+"""Reads the memory usage and the descendants of the cluster's processes from /proc."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import time
+from pathlib import Path
+
+from balsa_base.program.overload import Deadline
+
+KILL_TIMEOUT_S = 20.0
+_REAP_PAUSE_S = 0.002
+_FILE_BYTES = 4096  # /proc/PID/stat and smaps_rollup are shorter
+
+
+def pss_bytes(pid: int) -> int:
+    """Return the proportional set size: private memory and a share of what is shared; 0 if it cannot be read."""
+    lines = _read(pid, "smaps_rollup").splitlines()
+    return next((int(line.split()[1]) * 1024 for line in lines if line.startswith(b"Pss:")), 0)
+
+
+def cpu_s(pid: int) -> float:
+    """Return the CPU time that a process has used; 0 if it cannot be read."""
+    fields = _fields(pid)
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK") if fields else 0.0
+
+
+def state(pid: int) -> str:
+    """Return the letter of a process's state, such as "T" for one that a signal has stopped; "" if it is gone."""
+    return next(iter(_fields(pid)), "")
+
+
+def exit_status(pid: int) -> int | None:
+    """Return the wait status of somebody else's child, unless its parent has reaped it already."""
+    fields = _fields(pid)
+    return int(fields[49]) if fields[:1] == ["Z"] and len(fields) > 49 else None
+
+
+def children(pid: int) -> list[int]:
+    """List the children of a process that has one thread, or the first several hundred of them."""
+    return list(map(int, _read(pid, f"task/{pid}/children").split(b" ")[:-1]))
+
+
+def descendants(root: int, *others: int) -> list[int]:
+    """List all descendants of these processes, parents before children."""
+    children: dict[int, list[int]] = {}
+    for entry in Path("/proc").iterdir():
+        if entry.name.isdigit():
+            children.setdefault(_parent_pid(int(entry.name)), []).append(int(entry.name))
+    found, queue = [], [root, *others]
+    while queue:
+        direct = children.get(queue.pop(0), [])
+        found += direct
+        queue += direct
+    return list(dict.fromkeys(found))
+
+
+def kill_descendants(root: int) -> None:
+    """Kill and reap all descendants of `root`, which must be this process. It repeats until none is left,
+    because orphans are reparented to it one generation at a time."""
+    deadline = Deadline(KILL_TIMEOUT_S)
+    while (left := descendants(root)) and not deadline.has_passed():
+        for pid in left:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        _reap(left)
+
+
+def _reap(pids: list[int]) -> None:
+    """Reap those that have ended. It must not block: a node's PID 1 ends only after its pods were reaped."""
+    time.sleep(_REAP_PAUSE_S)
+    for pid in pids:
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(pid, os.WNOHANG)
+
+
+def _parent_pid(pid: int) -> int:
+    return int(fields[1]) if (fields := _fields(pid)) else 0
+
+
+def _fields(pid: int) -> list[str]:
+    """Return the fields of /proc/PID/stat that follow the name; none if the process is gone."""
+    return _read(pid, "stat").rpartition(b")")[2].decode().split()
+
+
+def _read(pid: int, name: str) -> bytes:
+    """Read a small file of a process with three system calls, or return nothing if that fails."""
+    try:
+        descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+        try:
+            return os.read(descriptor, _FILE_BYTES)
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return b""

@@ -1,0 +1,35 @@
+"""Lets a process that has used threads fork safely.
+
+A child inherits every lock as it is, but not the thread that would release it. OpenSSL takes a global lock even
+while a thread exits, which is after `join` has returned. A child that inherits that one hangs in each new thread
+that uses TLS, and so do its own children.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from balsa_base.program.waiting import Polls
+
+_TIMEOUT_S, _POLL_S = 5.0, 0.001
+
+
+def await_rest() -> bool:
+    """Wait until all other threads have exited or sleep, and return False if they do not within the timeout."""
+    slept = False  # one look is too few, since a thread also sleeps while it waits for the GIL
+    for _ in Polls(_TIMEOUT_S, _POLL_S):
+        states = set(_states_of_others())
+        if not states or (slept and states == {"S"}):
+            return True
+        slept = states == {"S"}
+    return False
+
+
+def _states_of_others() -> Iterator[str]:
+    with suppress(OSError):  # there is no /proc
+        own = Path("/proc/thread-self").readlink().name
+        for task in (each for each in Path("/proc/self/task").iterdir() if each.name != own):
+            with suppress(OSError):  # it has just exited
+                yield (task / "stat").read_text(errors="replace").rpartition(") ")[2][:1]

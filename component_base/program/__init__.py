@@ -1,9 +1,0 @@
-"""What every program of Balsa has: flags, structured logs, the process shell, health and metrics.
-
-the process      process, flags, logs, redaction, output (`-o`), exits, shortage, watchdog, faults, waiting (polls),
-                 upstream_flags (those of etcd and Kubernetes that Balsa lacks)
-its files        user_directories, input_files, durability (syncing to disk), manual (its paths in messages)
-health, metrics  health, series, histogram
-the event loop   blocking, threads (before a fork), eager, tasks, deadlines, timeouts, overload, ticks, time_slices
-memory           collector, trimming, scratch (files), memory (a cache)
-"""

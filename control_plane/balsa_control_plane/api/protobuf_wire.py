@@ -1,0 +1,293 @@
+"""Converts between protobuf bytes and JSON values, driven by the table of field numbers.
+
+Message types are compiled when they are first used. Times, quantities and the like are remembered, because an
+object repeats few of them often.
+"""
+
+from __future__ import annotations
+
+import struct
+from binascii import a2b_base64, b2a_base64
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any
+
+from balsa_base.encodings.protobuf import (
+    BYTES,
+    FIXED32,
+    FIXED64,
+    VARINT,
+    Malformed,
+    delimited,
+    fields,
+    packed,
+    read_varint,
+    varint,
+)
+from balsa_control_plane.api import protobuf_special as special
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.sources import protobuf_messages
+
+MAX_DEPTH = 100  # the deepest nesting of messages
+SMALL_VALUES = 8192  # the cache size for times, quantities and the like
+
+_SIGN_64 = 1 << 63
+_EMPTY: tuple[Any, ...] = ("", 0, False)
+_FLOATS = {FIXED64: struct.Struct("<d"), FIXED32: struct.Struct("<f")}
+
+
+class TooDeep(ValueError):
+    """Messages are nested beyond MAX_DEPTH."""
+
+
+class Field:
+    __slots__ = ("drop_empty", "inline", "kind", "message", "name", "number", "repeated", "tag", "type")
+
+    def __init__(self, row: list[Any]) -> None:
+        self.number, self.name, self.type, how, flags = row
+        self.repeated = how == "repeated"
+        self.kind = how or self.type
+        self.inline = "i" in flags
+        self.drop_empty = "o" in flags and "p" not in flags
+        wire = {"int32": VARINT, "int64": VARINT, "bool": VARINT, "double": FIXED64}.get(self.type, BYTES)
+        self.tag = varint(self.number << 3 | (BYTES if how == "map" else wire))
+        self.message: Message | None = None
+
+
+class Message:
+    """One message type. Nested types are looked up once, when the type is first used."""
+
+    __slots__ = ("by_name", "by_number", "inlined", "linked", "name", "special")
+
+    def __init__(self, name: str, rows: list[list[Any]]) -> None:
+        self.name = name
+        self.special = special.CODECS.get(name) or special.for_shape(name, rows)
+        self.by_number = {field.number: field for field in map(Field, rows)}
+        self.by_name = {field.name: field for field in self.by_number.values() if not field.inline}
+        self.inlined = [field for field in self.by_number.values() if field.inline]
+        self.linked = False
+
+    def link(self) -> Message:
+        if not self.linked:
+            for field in self.by_number.values():
+                if field.type.startswith("k8s."):
+                    field.message = message_type(field.type)
+                    known = field.message.special
+                    if known and known.small and field.kind == field.type:
+                        field.kind = "small"
+            self.linked = True
+        return self
+
+
+@lru_cache(maxsize=1)
+def table() -> dict[str, list[list[Any]]]:
+    return protobuf_messages()
+
+
+_messages: dict[str, Message] = {}
+
+
+def message_type(name: str) -> Message:
+    found = _messages.get(name)
+    if found is None:
+        found = _messages[name] = Message(name, table()[name])
+    return found
+
+
+def declare(name: str, rows: list[list[Any]]) -> None:
+    """Register the protobuf message type of another API. `rows` describe its fields as in
+    `data/protobuf-fields.json`."""
+    _messages[name] = Message(name, rows)
+
+
+def is_declared(name: str) -> bool:
+    return name in _messages
+
+
+def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -> Any:
+    if depth > MAX_DEPTH:
+        raise TooDeep("exceeded max depth")
+    by_number = (message if message.linked else message.link()).by_number
+    out: Object = {}
+    position, end = 0, len(data)
+    while position < end:
+        tag = data[position]
+        position += 1
+        if tag > 127:
+            tag, position = read_varint(data, position - 1)
+        wire = tag & 7
+        content: Any
+        if wire == BYTES:
+            length = data[position]
+            position += 1
+            if length > 127:
+                length, position = read_varint(data, position - 1)
+            if position + length > end:
+                raise Malformed("unexpected EOF")
+            content = data[position : position + length]
+            position += length
+        elif wire == VARINT:
+            content = data[position]
+            position += 1
+            if content > 127:
+                content, position = read_varint(data, position - 1)
+        elif number := _FLOATS.get(wire):
+            if position + number.size > end:
+                raise Malformed("unexpected EOF")
+            (content,) = number.unpack_from(data, position)
+            position += number.size
+        else:
+            raise Malformed(f"illegal wireType {wire}")
+        field = by_number.get(tag >> 3)
+        if field is None:
+            continue
+        if field.kind == "string" and type(content) is bytes:  # most fields are strings
+            if content or not field.drop_empty:
+                out[field.name] = content.decode()
+        elif field.kind == "small" and type(content) is bytes:
+            value = decode_small(field.type, content)
+            if value is not None:
+                out[field.name] = value
+        else:
+            _take(field, content, wire, out, depth, raw_bytes)
+    codec = message.special
+    return codec.from_message(out) if codec else out
+
+
+@lru_cache(maxsize=SMALL_VALUES)
+def decode_small(name: str, content: bytes) -> Any:
+    """Decode a time, a quantity or an int-or-string. An unset time gives None."""
+    return decode(message_type(name), content, 0)
+
+
+@lru_cache(maxsize=SMALL_VALUES)
+def encode_small(name: str, value: Any) -> bytes:
+    """Encode a time, a quantity or an int-or-string. None, which a map can hold, gives the zero value."""
+    return b"" if value is None else encode(message_type(name), value)
+
+
+def _take(field: Field, content: Any, wire: int, out: Object, depth: int, raw_bytes: bool) -> None:
+    kind = field.kind
+    if kind == "map":
+        key, value = _entry(field, content, depth)
+        out.setdefault(field.name, {})[key] = value
+        return
+    if field.repeated:
+        if wire == BYTES and field.type in ("int32", "int64", "bool"):
+            out.setdefault(field.name, []).extend(_value(field, each, 0) for each in packed(content))
+        else:
+            out.setdefault(field.name, []).append(_value(field, content, depth))
+        return
+    if kind == "bytes" and raw_bytes:
+        out[field.name] = _bytes(content)
+        return
+    value = _value(field, content, depth)
+    if field.inline:
+        out |= value
+    elif field.message is None:
+        if not (field.drop_empty and value in _EMPTY):
+            out[field.name] = value
+    elif value is not None:
+        if field.name in out and field.type not in special.JSON_MESSAGES:  # for raw JSON, the last one wins
+            value = _merged(out[field.name], value)
+        if not (field.drop_empty and value == []):
+            out[field.name] = value
+
+
+def _merged(earlier: Any, later: Any) -> Any:
+    """Merge the two values of a protobuf field that was sent twice: two messages are combined, and
+    otherwise the later wins."""
+    return earlier | later if isinstance(earlier, dict) and isinstance(later, dict) else later
+
+
+def _value(field: Field, content: Any, depth: int) -> Any:
+    if field.message is not None:
+        if field.kind != field.type and field.message.special and field.message.special.small:
+            return decode_small(field.type, _bytes(content))
+        return decode(field.message, _bytes(content), depth + 1)
+    match field.type:
+        case "string":
+            return _bytes(content).decode()
+        case "bool" if type(content) is int:
+            return bool(content)
+        case "bytes":
+            return b2a_base64(_bytes(content), newline=False).decode("ascii")
+        case "double" if type(content) is float:
+            return int(content) if content.is_integer() else content
+        case "int32" | "int64" if type(content) is int:
+            return content - (1 << 64) if content & _SIGN_64 else content
+    raise Malformed(f"wrong wireType for field {field.name}")
+
+
+def _bytes(content: Any) -> bytes:
+    if type(content) is not bytes:
+        raise Malformed("wrong wireType")
+    return content
+
+
+def _entry(field: Field, content: Any, depth: int) -> tuple[str, Any]:
+    """Decode one entry of a map, which is a message with the key in field 1 and the value in field 2."""
+    parts = dict(fields(_bytes(content)))
+    unset = 0 if field.type in ("int32", "int64", "bool") else b""
+    return _bytes(parts.get(1, b"")).decode(), _value(field, parts.get(2, unset), depth)
+
+
+def encode(message: Message, obj: Any) -> bytes:
+    if not message.linked:
+        message.link()
+    if message.special:
+        obj = message.special.to_message(obj)
+    out = bytearray()
+    by_name = message.by_name
+    rest: Object | None = {} if message.inlined else None
+    for key, value in obj.items():
+        field = by_name.get(key)
+        if value is None:
+            continue
+        if field is None:
+            if rest is not None:
+                rest[key] = value
+        elif field.kind == "string":
+            raw = value.encode()
+            out += field.tag
+            if len(raw) < 128:
+                out.append(len(raw))
+            else:
+                out += varint(len(raw))
+            out += raw
+        elif field.kind == "map":
+            for name, item in value.items():
+                entry = delimited(b"\x0a", name.encode()) + _single(field, item, b"\x12")
+                out += field.tag + varint(len(entry)) + entry
+        elif field.repeated:
+            for item in value:
+                out += _single(field, item, field.tag)
+        else:
+            out += _single(field, value, field.tag)
+    for inline in message.inlined:
+        assert inline.message is not None
+        if inner := encode(inline.message, rest):
+            out += delimited(inline.tag, inner)
+    return bytes(out)
+
+
+def _single(field: Field, value: Any, tag: bytes) -> bytes:
+    if field.message is not None:
+        if field.message.special and field.message.special.small:
+            return delimited(tag, encode_small(field.type, value))
+        return delimited(tag, encode(field.message, value))
+    return _SCALARS[field.type](tag, value)
+
+
+def _raw(value: Any) -> bytes:
+    return value if isinstance(value, bytes) else a2b_base64(value)
+
+
+_SCALARS: dict[str, Callable[[bytes, Any], bytes]] = {
+    "string": lambda tag, value: delimited(tag, value.encode()),
+    "bytes": lambda tag, value: delimited(tag, _raw(value)),
+    "int32": lambda tag, value: tag + varint(value),
+    "int64": lambda tag, value: tag + varint(value),
+    "bool": lambda tag, value: tag + (b"\x01" if value else b"\x00"),
+    "double": lambda tag, value: tag + struct.pack("<d", value),
+}

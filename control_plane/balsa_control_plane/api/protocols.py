@@ -1,0 +1,50 @@
+"""The protocols of ports: those that the API accepts, and those that Balsa's nodes forward.
+
+To forward another one, give it a `socket_type` here and a listener in `balsa_node/proxy/userspace.py`.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import NamedTuple
+
+
+class PortProtocol(NamedTuple):
+    number: int  # in the IP header
+    # None if Services, host ports and load balancers do not forward the protocol.
+    socket_type: socket.SocketKind | None = None
+    listening_state: str = ""  # the state of a listening socket in /proc/net
+
+
+PROTOCOLS = {
+    "TCP": PortProtocol(socket.IPPROTO_TCP, socket.SOCK_STREAM, "0A"),
+    "UDP": PortProtocol(socket.IPPROTO_UDP, socket.SOCK_DGRAM, "07"),
+    "SCTP": PortProtocol(socket.IPPROTO_SCTP),
+}
+NAMES = tuple(sorted(PROTOCOLS))
+NUMBERS = {name: each.number for name, each in PROTOCOLS.items()}
+FORWARDED = {name: each.socket_type for name, each in PROTOCOLS.items() if each.socket_type is not None}
+UNPRIVILEGED_STEP = 10_000  # added to a host port that only root may bind
+_MAX_PORT = 65535
+# Browsers refuse to connect to these: the "bad ports" of the Fetch standard.
+BAD_PORTS = frozenset((
+    0, 1, 7, 9, 11, 13, 15, 17, 19, 20, 21, 22, 23, 25, 37, 42, 43, 53, 69, 77, 79, 87, 95, 101, 102, 103, 104, 109,
+    110, 111, 113, 115, 117, 119, 123, 135, 137, 139, 143, 161, 179, 389, 427, 465, 512, 513, 514, 515, 526, 530, 531,
+    532, 540, 548, 554, 556, 563, 587, 601, 636, 989, 990, 993, 995, 1719, 1720, 1723, 2049, 3659, 4045, 4190, 5060,
+    5061, 6000, 6566, 6665, 6666, 6667, 6668, 6669, 6679, 6697, 10080,
+))  # fmt: skip
+
+
+def substitutes(port: int, protocol: str = "TCP") -> list[int]:
+    """List the higher ports at which to serve a port that this machine cannot bind, best first.
+    Browsers accept all of them."""
+    above = range(port + UNPRIVILEGED_STEP, _MAX_PORT + 1, UNPRIVILEGED_STEP)
+    return [each for each in above if protocol != "TCP" or each not in BAD_PORTS]
+
+
+def legacy_substitute(port: int, protocol: str = "TCP") -> int:
+    """Return the port at which earlier releases served a privileged `port`, if browsers block that one, or else 0.
+
+    Scripts may name it, so it is served beside today's substitute while it is free.
+    """
+    return port + UNPRIVILEGED_STEP if protocol == "TCP" and port + UNPRIVILEGED_STEP in BAD_PORTS else 0

@@ -1,0 +1,42 @@
+"""Describes the volumes of `balsa.dev/local-path` that all nodes of one machine may mount. Pure.
+
+Such a volume is a local volume of the machine's first node, which is the last to be removed: that node reports and
+deletes its directory, and a saved cluster has it there. Only its affinity differs, which names the machine. A node
+without the label `MACHINE` has its machine to itself, and gets an ordinary local volume.
+"""
+
+from __future__ import annotations
+
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+
+CLASS = "balsa-shared"
+PARAMETER = "shared"
+MACHINE = "topology.balsa.dev/machine"  # a Node's label: the name of its machine's first node
+ROOT_ANNOTATION = "balsa.dev/shared-volumes"  # a Node's annotation: the directory of that node's volumes
+
+
+def bad_parameter(storage_class: Object) -> str:
+    """Say what is wrong with the value of a StorageClass's parameter, or return ""."""
+    value = _parameter(storage_class)
+    return (
+        ""
+        if value in ("true", "false")
+        else f'parameters.{PARAMETER} must be "true" or "false", not "{value}"'
+    )
+
+
+def are_asked_by(storage_class: Object) -> bool:
+    return _parameter(storage_class) == "true"
+
+
+def machine_of(volume: Object) -> str:
+    """Return the name of the first node of the machine that shares a PersistentVolume, or "" if none does."""
+    terms = meta.nested(volume, "spec", "nodeAffinity", "required", "nodeSelectorTerms", default=())
+    rules = (each for term in terms for each in term.get("matchExpressions") or ())
+    named = (each["values"] for each in rules if (each["key"], each.get("operator")) == (MACHINE, "In"))
+    return str(next(named, [""])[0])
+
+
+def _parameter(storage_class: Object) -> str:
+    return str((storage_class.get("parameters") or {}).get(PARAMETER, "false"))

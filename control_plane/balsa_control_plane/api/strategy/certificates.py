@@ -1,0 +1,77 @@
+"""The write strategy of CertificateSigningRequests: the requester is the authenticated user, and the decision and
+the certificate are written through subresources.
+
+Validation decides whether the subresource that is written may add or remove a decision. This module only keeps
+other writes from changing it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+
+_DECISIONS = ("Approved", "Denied")
+
+
+def create_as(request: Object, user: Mapping[str, Any]) -> None:
+    """Set a signing request's requester to the authenticated user, whatever the object says."""
+    spec = request.setdefault("spec", {})
+    for key in ("username", "uid", "groups", "extra"):
+        spec.pop(key, None)
+        if user.get(key):
+            spec[key] = user[key]
+
+
+def keep_spec(new: Object, old: Object) -> None:
+    new["spec"] = old.get("spec") or {}
+
+
+def only_conditions(new: Object, old: Object) -> None:
+    """Undo all changes to a CertificateSigningRequest's spec and status except its conditions, for
+    an update through `approval`."""
+    conditions = _conditions(new)
+    keep_spec(new, old)
+    new["status"] = {key: value for key, value in (old.get("status") or {}).items() if key != "conditions"}
+    _set_conditions(new, old, conditions)
+
+
+def keep_decisions(new: Object, old: Object) -> None:
+    """Restore a CertificateSigningRequest's approval and denial conditions in an update through
+    `status`, if their number is unchanged."""
+    new.setdefault("status", {})
+    conditions = _conditions(new)
+    for type_ in _DECISIONS:
+        before = [each for each in _conditions(old) if each.get("type") == type_]
+        places = [place for place, each in enumerate(conditions) if each.get("type") == type_]
+        if len(before) == len(places):
+            for place, condition in zip(places, before, strict=True):
+                conditions[place] = condition
+    _set_conditions(new, old, conditions)
+
+
+def _conditions(obj: Object) -> list[Object]:
+    return list((obj.get("status") or {}).get("conditions") or ())
+
+
+def _set_conditions(new: Object, old: Object, conditions: Sequence[Object]) -> None:
+    """Set a CertificateSigningRequest's conditions, filling in the update and transition times that
+    the client left out."""
+    now = meta.now_rfc3339()
+    since = {}
+    for each in reversed(_conditions(old)):
+        if each.get("lastTransitionTime"):
+            since[each.get("type"), each.get("status")] = each["lastTransitionTime"]
+    stamped = []
+    for each in conditions:
+        before = since.get((each.get("type"), each.get("status")), now)
+        times = {
+            "lastUpdateTime": each.get("lastUpdateTime") or now,
+            "lastTransitionTime": each.get("lastTransitionTime") or before,
+        }
+        stamped.append({**each, **times})
+    new["status"].pop("conditions", None)
+    if stamped:
+        new["status"]["conditions"] = stamped

@@ -1,0 +1,21 @@
+"""Validates cron schedules and their time zones, by the parser that the cronjob controller uses."""
+
+from __future__ import annotations
+
+from balsa_control_plane.api import cron_schedule
+
+
+def schedule_problem(schedule: str) -> str:
+    try:
+        cron_schedule.parse(schedule)
+    except ValueError as error:
+        return str(error)
+    return ""
+
+
+def zone_exists(zone: str) -> bool:
+    try:
+        cron_schedule.time_zone(zone)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,145 @@
+"""One change as the journal's readers get it: its time, its author, its object, its cause and the changed
+fields."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import orjson
+
+from balsa_control_plane.api import protobuf
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.journal.format import Kind
+from balsa_control_plane.journal.parts import Packed
+from balsa_control_plane.journal.sealing import NoKey
+
+# These fields change with every write, and tell a reader nothing.
+SILENT = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})
+BY = ("name", "type", "uid", "containerPort", "port", "ip", "key")  # keys that identify list entries
+
+Decrypt = Callable[[str, bytes], bytes]  # an object's name and its value in the store; raises NoKey
+
+
+class Reference(NamedTuple):
+    """The name of an object. `group` is "" for the core group, and `namespace` is "" if it is cluster-scoped."""
+
+    group: str
+    resource: str  # plural
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return "/".join(self)
+
+    @classmethod
+    def parse(cls, text: str) -> Reference:
+        group, resource, namespace, name = text.split("/", 3)
+        return cls(group, resource, namespace, name)
+
+
+class Difference(NamedTuple):
+    """A changed field.
+
+    `before` or `after` is None if it was absent. A list's entries are named by their key, as in
+    `spec.containers[web].image`.
+    """
+
+    path: str
+    before: Any
+    after: Any
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One change to an object.
+
+    `cause` is the revision of the change that triggered the controller which made this one, or 0 if that is
+    unknown or the author is a person.
+    """
+
+    revision: int
+    time_ms: int
+    object: Reference
+    kind: Kind
+    user: str
+    verb: str
+    agent: str
+    cause: int
+    _before: Packed | None = field(repr=False)
+    _after: Packed | None = field(repr=False)
+    _read: Callable[[str, Packed], Object] = field(repr=False)
+
+    def before(self) -> Object | None:
+        """Return the object before the change, or None if there was none or the journal does not know it.
+
+        Raises BadJournal, and NoKey for a Secret without the journal's key.
+        """
+        return self._unpack_object(self._before)
+
+    def after(self) -> Object | None:
+        """Return the object after the change, or None if it was deleted. Raises what `before` raises."""
+        return self._unpack_object(self._after)
+
+    def differences(self) -> list[Difference]:
+        """Return the fields that this change modified, except those that are of no interest to a reader.
+
+        For a Secret, they have only names and never values.
+        """
+        try:
+            before, after = self.before() or {}, self.after() or {}
+        except NoKey:
+            return []
+        if not before or not after:
+            return []
+        found = (each for each in differences(before, after) if not _is_silent(each.path))
+        if self.object[:2] == ("", "secrets"):
+            return [Difference(each.path, _redact(each.before), _redact(each.after)) for each in found]
+        return list(found)
+
+    def _unpack_object(self, packed: Packed | None) -> Object | None:
+        return self._read(str(self.object), packed) if packed is not None else None
+
+
+def decode(value: bytes) -> Object:
+    """Decode an object as a store keeps it, in JSON or in kube-apiserver's protobuf."""
+    obj: Object = protobuf.decode(value)[2] if value.startswith(protobuf.MAGIC) else orjson.loads(value)
+    return obj
+
+
+def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]:
+    """Yield the differences between two values in field order, each at the deepest path possible."""
+    if before == after:
+        return
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key in (*before, *(each for each in after if each not in before)):
+            yield from differences(before.get(key), after.get(key), f"{path}.{key}" if path else key)
+    elif isinstance(before, list) and isinstance(after, list) and (by := _told_apart_by(before, after)):
+        old, new = ({str(each[by]): each for each in entries} for entries in (before, after))
+        for name in (*old, *(each for each in new if each not in old)):
+            yield from differences(old.get(name), new.get(name), f"{path}[{name}]")
+    else:
+        yield Difference(path, before, after)
+
+
+def _told_apart_by(before: list[Any], after: list[Any]) -> str:
+    """Return a field that identifies the entries of both lists, because all have it and its values are unique, or
+    "" if there is none.
+    """
+    for by in BY:
+        if all(
+            all(isinstance(each, Mapping) and by in each for each in entries)
+            and len({str(each[by]) for each in entries}) == len(entries)
+            for entries in (before, after)
+        ):
+            return by
+    return ""
+
+
+def _is_silent(path: str) -> bool:
+    return any(path == each or path.startswith((f"{each}.", f"{each}[")) for each in SILENT)
+
+
+def _redact(value: Any) -> Any:
+    return None if value is None else "***"

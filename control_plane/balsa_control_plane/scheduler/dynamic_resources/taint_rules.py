@@ -1,0 +1,27 @@
+"""Applies DeviceTaintRules to the devices of ResourceSlices."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from balsa_control_plane.api.device_taints import selects
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.placement import taints
+from balsa_control_plane.scheduler.dynamic_resources.devices import Device, Slice
+
+
+def tainted(slices: Iterable[Slice], rules: Sequence[Object]) -> Iterator[Slice]:
+    """Yield the slices with the rules' taints on their devices.
+
+    A slice that no rule selects is yielded as it is.
+    """
+    for each in slices:
+        devices = tuple(_with_rule_taints(device, rules) for device in each.devices)
+        same = all(after is before for after, before in zip(devices, each.devices, strict=True))
+        yield each if same else replace(each, devices=devices)
+
+
+def _with_rule_taints(device: Device, rules: Sequence[Object]) -> Device:
+    more = [rule["spec"]["taint"] for rule in rules if selects(rule, device.id)]
+    return replace(device, taints=(*device.taints, *taints(more))) if more else device

@@ -1,8 +1,0 @@
-"""The volume type configMap. `api_object` has what it shares with secret."""
-
-from __future__ import annotations
-
-from node.agent.volumes import sources
-from node.agent.volumes.api_object import ObjectVolume
-
-PLUGIN = ObjectVolume("configMap", "kubernetes.io~configmap", sources.config_map)

@@ -1,8 +1,0 @@
-"""The volume type secret. `api_object` has what it shares with configMap."""
-
-from __future__ import annotations
-
-from node.agent.volumes import sources
-from node.agent.volumes.api_object import ObjectVolume
-
-PLUGIN = ObjectVolume("secret", "kubernetes.io~secret", sources.secret, is_secret=True)

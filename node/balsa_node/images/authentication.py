@@ -1,0 +1,135 @@
+"""Answer a registry's 401 (RFC 9110 §11, and the specification of tokens of the distribution project).
+
+A redirect may lead to another registry, which has a challenge of its own. So tokens are kept by the server that
+asked for them, and a password goes only to the host that it is for, or to the token server that this host names.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+from urllib.parse import urlencode, urlsplit
+
+import aiohttp
+
+from balsa_node.images import answers, challenges, documents, go_json
+from balsa_node.images.credentials import Credentials
+from balsa_node.images.errors import Denied, PullFailed, Unreachable
+from balsa_node.images.hosts import Endpoint
+from balsa_node.images.web import Web, authority, broken_off, is_downgrade, is_same_server
+
+MAX_ANSWER_BYTES = 1 << 20
+DENIED = "pull access denied, repository does not exist or may require authorization"
+_REPOSITORY = re.compile(r"/v2/(.+)/(?:manifests|blobs)/[^/]+")
+Keyring = Callable[[str], Awaitable[Credentials | None]]  # by repository: `host/path`
+
+
+async def no_keyring(_repository: str) -> Credentials | None:
+    return None
+
+
+class Authenticator:
+    """Authorizes the requests for one repository at one endpoint, and at the servers that it redirects to.
+    `credentials` are the endpoint's own; `keyring` has those of other hosts."""
+
+    def __init__(
+        self, web: Web, endpoint: Endpoint, credentials: Credentials | None, keyring: Keyring = no_keyring
+    ) -> None:
+        self._web = web
+        self._endpoint = endpoint
+        self._credentials = credentials
+        self._keyring = keyring
+        self._authorizations: dict[str, str] = {}  # by origin
+
+    @property
+    def headers(self) -> dict[str, str]:
+        return self.headers_for(self._endpoint.url)
+
+    def headers_for(self, url: str) -> dict[str, str]:
+        """Return the HTTP headers for a request to this URL: the server's `Authorization` if one is known, and the
+        endpoint's configured headers if the URL is on that endpoint.
+        """
+        found = dict(self._endpoint.headers) if is_same_server(self._endpoint.url, url) else {}
+        if authorization := self._authorizations.get(origin(url)):
+            found["Authorization"] = authorization
+        return found
+
+    async def answer(self, challenge: str, is_repeated: bool, url: str = "") -> None:
+        """Obtain the `Authorization` that a registry's 401 from `url` asks for, a bearer token if one is
+        offered, and keep it for later requests. `challenge` has one line for each `WWW-Authenticate` header.
+        `is_repeated` means that this server has refused the same request before, so an expired token is not
+        the cause. Raises PullFailed if there is no way left to authenticate."""
+        url = url or self._endpoint.url
+        offered = challenges.parse(challenge.splitlines())
+        where = "" if is_same_server(self._endpoint.url, url) else f" (redirected to {origin(url)})"
+        if is_repeated:
+            errors = [each.parameters["error"] for each in offered if "error" in each.parameters]
+            message = f"server message: {errors[0]}: " if errors else ""
+            raise Denied(f"{DENIED}: {message}authorization failed{where}")
+        known = await self._credentials_for(url)
+        bearers = [each for each in offered if each.scheme == "bearer" and each.parameters.get("realm")]
+        if bearers:
+            token = await self._token(bearers[0].parameters, self._path(url), known)
+            self._authorizations[origin(url)] = f"Bearer {token}"
+        elif known is not None and any(each.scheme == "basic" for each in offered):
+            self._authorizations[origin(url)] = known.basic
+        else:
+            raise Denied(f"{DENIED}: authorization failed: no basic auth credentials{where}")
+
+    async def _credentials_for(self, url: str) -> Credentials | None:
+        if is_downgrade(self._endpoint.url, url):
+            return None
+        if self._credentials is not None and is_same_server(self._endpoint.url, url):
+            return self._credentials
+        return await self._keyring(f"{authority(url)}/{self._path(url)}")
+
+    def _path(self, url: str) -> str:
+        """Return the image repository's name at the server of this URL, which a redirect may have changed."""
+        found = _REPOSITORY.fullmatch(urlsplit(url).path)
+        is_own = is_same_server(self._endpoint.url, url)
+        return self._endpoint.path if is_own or found is None else found[1]
+
+    async def _token(self, parameters: dict[str, str], path: str, known: Credentials | None) -> str:
+        """Fetch a bearer token for the repository `path` from a registry's token server: by GET, or by an
+        OAuth POST if the credentials have an identity token."""
+        query = {"scope": parameters.get("scope") or f"repository:{path}:pull"}
+        query |= {"service": parameters["service"]} if "service" in parameters else {}
+        url = parameters["realm"]
+        if known is not None and known.identity_token:
+            form = {**query, "grant_type": "refresh_token", "client_id": "balsa"}
+            form["refresh_token"] = known.identity_token
+            return await self._fetch("POST", url, {}, form)
+        url += ("&" if "?" in url else "?") + urlencode(query)
+        return await self._fetch("GET", url, {"Authorization": known.basic} if known else {}, None)
+
+    async def _fetch(
+        self, method: str, url: str, headers: dict[str, str], form: dict[str, str] | None
+    ) -> str:
+        kind = "oauth" if headers or form else "anonymous"
+        what = f"failed to authorize: failed to fetch {kind} token"
+        try:
+            sending = answers.with_retries(lambda: self._web.send(self._endpoint, method, url, headers, form))
+            async with await sending as answer:
+                if answer.status != HTTPStatus.OK:
+                    raise kind_of(answer.status)(f"{what}: {await answers.refusal(answer, method)}")
+                data = await answers.read(answer, MAX_ANSWER_BYTES)
+        except (aiohttp.ClientError, OSError, ValueError, Unreachable) as error:
+            raise PullFailed(f"{what}: {broken_off(error)}") from error
+        try:
+            document = go_json.decode(data, documents.TOKEN)
+            return str(document.get("token") or document["access_token"])
+        except (ValueError, KeyError, AttributeError, RecursionError) as error:
+            raise PullFailed(
+                f"{what}: authorization server did not include a token in the response"
+            ) from error
+
+
+def kind_of(status: int) -> type[PullFailed]:
+    """Return the class of error for a refusal. OAuth answers 400 to a token that has expired."""
+    denials = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+    return Denied if status in denials else PullFailed
+
+
+def origin(url: str) -> str:
+    return f"{urlsplit(url).scheme}://{authority(url)}"

@@ -1,0 +1,43 @@
+"""Helpers for concurrent work: task groups that fail as one, and file locks shared with other processes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from balsa_node.images.errors import ImagesError
+
+INTERVAL_S = 0.05
+
+
+@contextlib.asynccontextmanager
+async def all_or_none() -> AsyncIterator[asyncio.TaskGroup]:
+    """Open a task group that raises one of its failures itself, not an exception group. An ImagesError is
+    preferred.
+    """
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            yield tasks
+    except BaseExceptionGroup as group:
+        known = (each for each in group.exceptions if isinstance(each, ImagesError))
+        raise next(known, group.exceptions[0]) from group
+
+
+@contextlib.asynccontextmanager
+async def locked(file: Path, kind: int = fcntl.LOCK_EX) -> AsyncIterator[None]:
+    """Hold a file lock, polling for it so that the event loop is not blocked while another process has it."""
+    descriptor = os.open(file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        while True:
+            try:
+                fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
+                break
+            except BlockingIOError:
+                await asyncio.sleep(INTERVAL_S)
+        yield
+    finally:
+        os.close(descriptor)

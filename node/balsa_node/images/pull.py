@@ -1,0 +1,200 @@
+"""Pulls an image: name → manifest → configuration → layers. Only what is not on this machine yet
+is fetched."""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+from collections.abc import Callable, Collection, Sequence
+
+from balsa_node.images import credentials as credentials_
+from balsa_node.images import engines, hosts, manifest
+from balsa_node.images.concurrency import all_or_none, locked
+from balsa_node.images.credentials import Credentials, Document
+from balsa_node.images.errors import Damaged, Denied, PullFailed
+from balsa_node.images.interface import UnpackedImage
+from balsa_node.images.manifest import Descriptor, Manifest
+from balsa_node.images.reference import HOST_IMAGE, is_host, repository, split
+from balsa_node.images.registry import Registry
+from balsa_node.images.store import Store
+from balsa_node.images.unpacker import Part, Unpacker
+from balsa_node.images.web import PROGRESS_TIMEOUT_S, Web
+
+MAX_DOWNLOADS = 3  # the most concurrent layer downloads of one image, as in containerd
+# Called with the layer, its state, the bytes so far and the total.
+Report = Callable[[str, str, int, int], None]
+
+
+def _ignore_progress(_layer: str, _what: str, _bytes: int, _of: int) -> None: ...
+
+
+class _Logins:
+    """The credentials of one pull. A credential helper is asked once for each host, since it may hang."""
+
+    def __init__(self, secrets: Sequence[Document], asks_helpers: bool) -> None:
+        self.secrets = secrets
+        self.shown_elsewhere: set[str] = set()  # fingerprints of the pod's credentials that other hosts got
+        self._asks_helpers = asks_helpers
+        self._of_user: dict[str, list[Document]] = {}
+
+    async def matching(self, name: str) -> list[Credentials]:
+        """Return the credentials that match the repository `host/path`, the best first."""
+        domain = name.partition("/")[0]
+        if domain not in self._of_user:
+            self._of_user[domain] = await asyncio.to_thread(credentials_.of_user, domain, self._asks_helpers)
+        return credentials_.lookup([*self.secrets, *self._of_user[domain]], name)
+
+    async def best(self, name: str) -> Credentials | None:
+        login = next(iter(await self.matching(name)), None)
+        if login is not None and login in credentials_.lookup(self.secrets, name):
+            self.shown_elsewhere.update(login.fingerprints)
+        return login
+
+    def troubles(self, domain: str) -> list[str]:
+        """Say which credential helpers of this registry could not be asked, and why."""
+        return credentials_.troubles(self._of_user.get(domain, ()))
+
+
+class Puller:
+    def __init__(
+        self,
+        store: Store,
+        is_offline: bool,
+        unpacker: Unpacker | None = None,
+        progress_timeout_s: float = PROGRESS_TIMEOUT_S,
+    ) -> None:
+        store.create()
+        store.tidy()
+        self._store = store
+        self._web = Web(is_offline, progress_timeout_s)
+        self._unpacker = unpacker or Unpacker(store)
+
+    async def close(self) -> None:
+        await self._web.close()
+
+    async def pull(
+        self, reference: str, secrets: Sequence[Document] = (), report: Report = _ignore_progress
+    ) -> UnpackedImage:
+        """Pull and unpack the image with the full name `reference`. `secrets` are the pod's own credentials. Raises
+        PullFailed or StoreError.
+        """
+        if is_host(reference):
+            raise PullFailed(f"{HOST_IMAGE} stands for this machine's programs, and cannot be pulled")
+        try:
+            return await self._pull_with_each(reference, _Logins(secrets, not self._web.is_offline), report)
+        except PullFailed as error:
+            raise type(error)(f'failed to pull and unpack image "{reference}": {error}') from error
+
+    async def _pull_with_each(self, reference: str, logins: _Logins, report: Report) -> UnpackedImage:
+        """Try each of the matching credentials. If only the user's own match and are refused, try without: a
+        registry refuses an expired login for public images too. A pod's wrong Secret fails, as in Kubernetes."""
+        domain, path, tag = split(reference)
+        info = None if self._web.is_offline else await asyncio.to_thread(engines.info, engines.of_machine())
+        endpoints = hosts.endpoints(domain, path, info=info)
+        known = await logins.matching(repository(reference))
+        of_pod = set(credentials_.lookup(logins.secrets, repository(reference)))
+        tries: Sequence[Credentials | None] = known or [None]
+        failures = []
+        for each in tries:
+            registry = Registry(self._web, endpoints, each, reference, logins.best)
+            # The set is filled during the pull, when a mirror or the target of a redirect asks for a login.
+            fingerprints = (
+                each.fingerprints if each is not None and each in of_pod else logins.shown_elsewhere
+            )
+            try:
+                return await self._pull(registry, reference, tag, report, fingerprints)
+            except PullFailed as error:
+                failures.append(error)
+        if of_pod or not isinstance(failures[0], Denied):
+            raise failures[0]
+        remarks = logins.troubles(domain)
+        if known:
+            anonymous = Registry(self._web, endpoints, None, reference)
+            try:
+                return await self._pull(anonymous, reference, tag, report, ("",))
+            except PullFailed as error:
+                remarks.append(
+                    f"this machine's login for {domain} was refused and may have expired (`docker login {domain}` "
+                    f"renews it), and a pull without it failed too: {error}"
+                )
+        raise Denied("; ".join([str(failures[0]), *remarks]))
+
+    async def _pull(
+        self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Collection[str]
+    ) -> UnpackedImage:
+        digest = tag if "@" in reference else await self._resolve(registry, reference, tag)
+        by_digest = f"{repository(reference)}@{digest}"
+        was_known = self._store.find(by_digest) is not None
+        # Nodes that want the same image take turns, so that only the first one fetches its manifest.
+        async with locked(self._store.lock_file, fcntl.LOCK_SH), locked(self._store.lock_of(digest)):
+            known = self._store.find(by_digest)
+            is_private = self._store.pulled_with(known.id, reference) if known else ()
+            # The registry has just accepted these credentials, if another node used them while this one waited.
+            is_accepted = not was_known and not set(is_private).isdisjoint(fingerprints)
+            if is_private and "@" in reference and not is_accepted:
+                await registry.manifest(digest)  # so that the registry checks these credentials
+            if known is None:
+                image_id = await self._fetch(registry, digest, report)
+            else:
+                image_id = known.id
+            for fingerprint in (fingerprints or ("",)) if known is None or is_private else ():
+                self._store.record_pull(image_id, reference, fingerprint)
+            self._store.name(reference, image_id, digest)
+        found = self._store.find(reference)
+        if found is None:
+            raise PullFailed("its layers were removed while it was being pulled")
+        return found
+
+    async def _resolve(self, registry: Registry, reference: str, tag: str) -> str:
+        try:
+            return (await registry.resolve(tag)).digest
+        except PullFailed as error:
+            raise type(error)(f'failed to resolve reference "{reference}": {error}') from error
+
+    async def _fetch(self, registry: Registry, digest: str, report: Report) -> str:
+        chosen = await self._fetch_manifest(registry, digest)
+        config = manifest.config_of(await registry.config(chosen.config))
+        diff_ids = manifest.diff_ids(config, len(chosen.layers))
+        downloads = asyncio.Semaphore(MAX_DOWNLOADS)
+        async with all_or_none() as tasks:
+            for layer, diff_id in dict(zip(chosen.layers, diff_ids, strict=True)).items():
+                tasks.create_task(self._layer(registry, layer, diff_id, downloads, report))
+        size_bytes = chosen.config.size_bytes + sum(each.size_bytes for each in chosen.layers)
+        self._store.save(chosen.config.digest, config, diff_ids, size_bytes)
+        return chosen.config.digest
+
+    async def _fetch_manifest(self, registry: Registry, digest: str) -> Manifest:
+        for _ in range(manifest.MAX_INDEX_DEPTH):
+            found = manifest.parse(*await registry.manifest(digest))
+            if isinstance(found, Manifest):
+                return found
+            digest = found.digest
+        raise Damaged("the index of the image refers to other indexes only")
+
+    async def _layer(
+        self,
+        registry: Registry,
+        layer: Descriptor,
+        diff_id: str,
+        downloads: asyncio.Semaphore,
+        report: Report,
+    ) -> None:
+        """Download and unpack a layer unless the store has it. If another pull is fetching it, wait for
+        that one.
+        """
+
+        def tell(what: str, bytes_: int = 0) -> None:
+            report(layer.digest, what, bytes_, layer.size_bytes)
+
+        async with locked(self._store.lock_of(diff_id)):
+            if not self._store.layers.has(diff_id):
+                blob = self._store.blobs / layer.digest.partition(":")[2]
+                tell("waiting")
+                async with downloads:
+                    await registry.layer(layer, blob, lambda bytes_: tell("downloading", bytes_))
+                tell("extracting", layer.size_bytes)
+                try:
+                    await self._unpacker.unpack(Part(blob), diff_id)
+                finally:
+                    blob.unlink(missing_ok=True)
+            tell("done", layer.size_bytes)

@@ -1,0 +1,41 @@
+"""An index of labels, which finds the pods or namespaces that a selector matches without a scan. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Generic, TypeVar
+
+from balsa_control_plane.api.selector_table import label_entries, selector_entries
+from balsa_control_plane.api.selectors import LabelSelector
+
+V = TypeVar("V")
+
+
+class Labelled(Generic[V]):
+    """Values with labels, each in a scope such as its namespace. Bounded by what has been added and not removed."""
+
+    def __init__(self) -> None:
+        # By scope or label, then by the value's identity.
+        self._filed: dict[str, dict[int, tuple[Mapping[str, str], V]]] = {}
+
+    def add(self, scope: str, labels: Mapping[str, str], value: V) -> None:
+        filed, identity = (labels, value), id(value)
+        for entry in (scope, *label_entries(scope, labels)):
+            self._filed.setdefault(entry, {})[identity] = filed
+
+    def remove(self, scope: str, labels: Mapping[str, str], value: V) -> None:
+        """Remove `value` from the label index. It must be the same object that was added with this scope and
+        labels.
+        """
+        for entry in (scope, *label_entries(scope, labels)):
+            del self._filed[entry][id(value)]
+            if not self._filed[entry]:
+                del self._filed[entry]
+
+    def matching(self, scope: str, selector: LabelSelector) -> list[V]:
+        narrowest = min(selector_entries(scope, selector), key=self._count_indexed, default=[scope])
+        found = (each for entry in narrowest for each in self._filed.get(entry, {}).values())
+        return [value for labels, value in found if selector.matches(labels)]
+
+    def _count_indexed(self, entries: list[str]) -> int:
+        return sum(len(self._filed.get(each, ())) for each in entries)

@@ -1,0 +1,128 @@
+"""Decides which of the machine's files a pod may see.
+
+A container of the machine's programs sees the system directories, the Python that runs Balsa, and what `--mounts`
+shares. Nothing else of the machine is mounted into it (shim/host_view.py).
+
+Even inside those directories, no pod sees the cluster's state, or the files in /etc that only their owner may read.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import sys
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from balsa_base.program import installation
+from balsa_node.runtime.interface import Mount
+
+SYSTEM = (
+    "/bin", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/sbin", "/usr",
+    "/gnu/store", "/nix/store", "/var/lib/ca-certificates",
+)  # fmt: skip
+CONFIGURATION = "/etc"
+_SOURCE_CODE = ("/usr/src", "/usr/local/src")  # Development containers keep the user's project there.
+_OF_KERNEL = ("/dev", "/proc", "/sys")
+# A prefix may be the user's project or home, so only these parts of it belong to Python.
+_OF_PREFIX = ("bin", "lib", "lib64", "pyvenv.cfg")
+_MAX_LINKS = 40  # the kernel's limit
+
+
+@cache
+def view(home: Path) -> dict[str, Any]:
+    """Describe the root of a container of the machine's programs, for shim/host_view.py. `home` is the user's."""
+    links: dict[str, str] = {}
+    system = _outermost(_follow(each, links) for each in SYSTEM)
+    of_user = (os.path.realpath(each) for each in (*_SOURCE_CODE, home) if Path(each).is_dir())
+    # Some service accounts have a system directory such as /usr/sbin as their home.
+    emptied = [each for each in of_user if _is_in(each, system) and Path(each).name not in ("bin", "sbin")]
+    emptied = [each for each in emptied if each not in system]
+
+    def is_missing(path: str) -> bool:
+        return not _is_in(path, system) or _is_in(path, emptied)
+
+    python = _outermost(filter(is_missing, (_follow(str(each), links) for each in _python_paths())))
+    return {
+        "system": system,
+        "emptied": emptied,
+        "python": python,
+        "links": {
+            path: text for path, text in links.items() if is_missing(path) and not _is_in(path, python)
+        },
+    }
+
+
+def shared_mounts(shared: Sequence[Mount], volumes: Sequence[Mount]) -> list[dict[str, Any]]:
+    """Return the mounts (see mounts.py) of what `--mounts` shares, except where the pod has a volume."""
+    taken = [*_OF_KERNEL, *(os.path.normpath(each.container_path) for each in volumes)]
+    return [
+        {"shared": True, "source": source, "target": each.container_path, "read_only": False}
+        for each in shared
+        if each.container_path != "/"
+        and not _is_in(each.container_path, taken)
+        and os.path.exists(source := os.path.realpath(each.host_path))  # noqa: PTH110 - never raises
+    ]
+
+
+def hidden_paths(state: Iterable[Path], shared: Sequence[Mount] = ()) -> list[str]:
+    """Return the resolved paths that no pod may read: the `state` directories, and the private files in /etc
+    that `--mounts` does not name."""
+    named = {os.path.realpath(each.host_path) for each in shared}
+    own = (os.path.realpath(each) for each in state if os.path.exists(each))  # noqa: PTH110 - never raises
+    return list(dict.fromkeys((*own, *_private(CONFIGURATION, named))))
+
+
+def _private(directory: str, named: Collection[str], is_closed: bool = False) -> Iterator[str]:
+    """Yield the topmost entries below a directory that other users may not read."""
+    try:
+        entries = [each for each in os.scandir(directory) if not each.is_symlink()]
+    except OSError:
+        return
+    for entry in entries:
+        try:
+            is_private = is_closed or not entry.stat().st_mode & stat.S_IROTH
+        except OSError:  # It has just been removed.
+            continue
+        if is_private and entry.path in named:
+            continue
+        if is_private and not any(each.startswith(entry.path + "/") for each in named):
+            yield entry.path
+        elif entry.is_dir():
+            yield from _private(entry.path, named, is_private)
+
+
+def _python_paths() -> Iterator[Path]:
+    yield Path(sys.executable)
+    for prefix in {sys.prefix, sys.base_prefix}:
+        yield from (Path(prefix, each) for each in _OF_PREFIX)
+    packages = [installation.directory(package) for package in installation.PACKAGES]
+    # A checkout may hold other files of the user. The packages of a wheel lie beside their dependencies.
+    yield from packages if installation.CHECKOUT else [packages[0].parent]
+
+
+def _follow(path: str, links: dict[str, str]) -> str:
+    """Resolve a path, and add each symbolic link on the way to `links`."""
+    current = Path(path)
+    for _ in range(_MAX_LINKS):
+        link = next(filter(os.path.islink, (*reversed(current.parents), current)), None)
+        if link is None:
+            break
+        links[os.path.normpath(link)] = text = str(link.readlink())
+        current = link.parent / text / current.relative_to(link)
+    return os.path.normpath(current)
+
+
+def _outermost(paths: Iterable[str]) -> list[str]:
+    """Return those of the paths that exist, and that do not lie in another one."""
+    found: list[str] = []
+    for each in sorted(filter(os.path.exists, paths)):
+        if not _is_in(each, found):
+            found.append(each)
+    return found
+
+
+def _is_in(path: str, directories: Iterable[str]) -> bool:
+    return any(path == each or path.startswith(each.rstrip("/") + "/") for each in directories)

@@ -1,0 +1,31 @@
+"""Explains the alarms in a member's status, with the member's name in place of etcd's decimal ID."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from balsa_base.program import manual
+
+QUOTA_REMEDY = (
+    "the store has reached its quota. Delete keys, compact the history and then run `balsa store alarm disarm`; "
+    "see docs/guides/store-recovery.md"
+)
+_CORRUPT = re.compile(r"memberID:(\d+) alarm:CORRUPT\s*")
+
+
+def remedy(error: str) -> str:
+    """Say what to do if one of the errors in a member's status is the NOSPACE alarm, or else return ""."""
+    return manual.located(f"Writes are refused: {QUOTA_REMEDY}.") if "alarm:NOSPACE" in error else ""
+
+
+def explained(error: str, names: Mapping[int, str]) -> str:
+    """Explain one of the errors in a member's status if it is the CORRUPT alarm, or else return ""."""
+    if (found := _CORRUPT.fullmatch(error)) is None:
+        return ""
+    cause = "the members' keys differ, and no majority agrees"
+    if member_id := int(found[1]):
+        cause = f"the keys of {names.get(member_id) or f'member {member_id:x}'} differ from the majority's"
+    return manual.located(
+        f"The store refuses requests under the alarm CORRUPT: {cause}. See docs/guides/store-recovery.md."
+    )

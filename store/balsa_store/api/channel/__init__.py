@@ -1,0 +1,1 @@
+"""The transport that Balsa's own client prefers."""

@@ -1,0 +1,86 @@
+"""The gRPC streams other than Watch: lease keep-alive, snapshot, observing an election, and the watch of
+grpc.health.v1."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+
+from balsa_base.encodings.protobuf import message_field, number_field
+from balsa_store.api.grpc import responses as encode
+from balsa_store.api.grpc.auth_rows import leader
+from balsa_store.api.grpc.call import Call, CallReset, framed
+from balsa_store.api.grpc.unary import health, read_message
+from balsa_store.backup.snapshot_file import blobs
+from balsa_store.mvcc import messages as kv
+from balsa_store.service import messages as m
+from balsa_store.service.auth_messages import LeaderRequest
+from balsa_store.service.concurrency import Concurrency
+from balsa_store.service.keep_alive import renewals
+from balsa_store.service.leader_check import require_leader_after_election
+from balsa_store.service.methods import YIELD_RECORDS
+from balsa_store.service.service import VERSION, StoreService
+
+HEALTH_INTERVAL_S = 0.5
+
+
+async def keep_alive(service: StoreService, call: Call) -> None:
+    def take() -> int | None:
+        if call.reset:
+            raise CallReset
+        return None if (message := call.take()) is None else read_message(m.LeaseIdRequest, message).id
+
+    async with aclosing(renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)) as answers:
+        async for results in answers:
+            header = encode.header_field(service.header())
+            await call.send_framed(b"".join(framed(encode.lease(header, each)) for each in results))
+    call.finish()
+
+
+async def range_stream(service: StoreService, call: Call) -> None:
+    """Serve etcd 3.7's RangeStream call: send a range's keys in several messages, and the other fields in the
+    last. A message with several keys is no larger than a request may be."""
+    request = read_message(kv.RangeRequest, await call.next() or b"")
+    if call.wants_leader:
+        await require_leader_after_election(service)
+    response = await service.range(request)
+    sent = size_bytes = 0
+    for at, record in enumerate(response.kvs):
+        size_bytes += (added := len(record.key) + len(record.value))
+        if at > sent and (at - sent >= YIELD_RECORDS or size_bytes > service.limits.request_bytes):
+            await call.send(message_field(1, encode.records(response.kvs[sent:at])))
+            sent, size_bytes = at, added
+            await asyncio.sleep(0)  # yield, since a client with wide windows never makes this loop wait
+    header = encode.header_field(service.header(response.revision))
+    last = encode.range_message(header, encode.records(response.kvs[sent:]), response)
+    await call.send(message_field(1, last))
+    call.finish()
+
+
+async def snapshot(service: StoreService, call: Call) -> None:
+    await call.next()
+    await service.admit_maintenance()
+    async for blob, remaining_bytes in blobs(service):
+        header = encode.header_field(service.header())
+        await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))
+    call.finish()
+
+
+async def observe(service: StoreService, call: Call) -> None:
+    message = await call.next()
+    request = read_message(LeaderRequest, message or b"")
+    async with aclosing(Concurrency(service).observe(request.name, call.wants_leader)) as records:
+        async for record in records:
+            await call.send(leader(encode.header_field(service.header()), record))
+
+
+async def watch_health(service: StoreService, call: Call) -> None:
+    """Stream whether this member can serve: first the current state, then each change."""
+    await call.next()
+    last = None
+    while True:
+        now = health(service)
+        if now != last:
+            await call.send(number_field(1, now))
+            last = now
+        await asyncio.sleep(HEALTH_INTERVAL_S)

@@ -1,0 +1,96 @@
+"""The unary methods over gRPC: path → (request, handler, encoder)."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from balsa_base.encodings.protobuf import Malformed, number_field
+from balsa_store.api import long_answers
+from balsa_store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
+from balsa_store.api.grpc import responses as encode
+from balsa_store.api.grpc.auth_rows import response as auth_response
+from balsa_store.api.grpc.call import Answer, Call, MessageError, wants_leader
+from balsa_store.api.grpc.header_block import Head
+from balsa_store.api.grpc.protobuf import read
+from balsa_store.mvcc import messages as kv
+from balsa_store.service import messages as m
+from balsa_store.service.methods import METHODS, Encoder, Row, full_name
+from balsa_store.service.service import StoreService
+
+SERVING, NOT_SERVING = 1, 2  # statuses of grpc.health.v1
+# etcd's clients take a learner's refusal as the sign to ask another member.
+_NEED_VOTER = frozenset((kv.RangeRequest, kv.PutRequest, kv.DeleteRangeRequest, kv.TxnRequest))
+
+
+def health(service: StoreService) -> int:
+    return SERVING if service.has_leader else NOT_SERVING
+
+
+async def _health(service: StoreService, request: m.EmptyRequest) -> int:
+    return health(service)
+
+
+ENCODERS: dict[str, Encoder] = {
+    "KV/Range": encode.kv,
+    "KV/Put": encode.kv,
+    "KV/DeleteRange": encode.kv,
+    "KV/Txn": encode.kv,
+    "KV/Compact": encode.kv,
+    "Lease/LeaseGrant": encode.lease,
+    "Lease/LeaseRevoke": encode.empty,
+    "Lease/LeaseTimeToLive": encode.time_to_live,
+    "Lease/LeaseLeases": encode.leases,
+    "Cluster/MemberList": encode.members,
+    "Cluster/MemberAdd": encode.member_added,
+    "Cluster/MemberPromote": encode.members,
+    "Cluster/MemberUpdate": encode.members,
+    "Cluster/MemberRemove": encode.members,
+    "Maintenance/Status": encode.status,
+    "Maintenance/Alarm": encode.alarms,
+    "Maintenance/Defragment": encode.empty,
+    "Maintenance/Hash": encode.hash_all,
+    "Maintenance/HashKV": encode.hash_kv,
+    "Maintenance/MoveLeader": encode.empty,
+    "Maintenance/Downgrade": encode.downgrade,
+}
+"""The encoders of all services but Auth, Lock and Election, which share one."""
+
+UNARY: dict[bytes, Row] = {
+    **{
+        f"/{full_name(name)}".encode(): (*row, ENCODERS.get(name, auth_response))
+        for name, row in METHODS.items()
+    },
+    b"/grpc.health.v1.Health/Check": (m.EmptyRequest, _health, lambda _, status: number_field(1, status)),
+}
+
+
+R = TypeVar("R", bound=kv.Request)
+
+
+def read_message(kind: type[R], message: bytes) -> R:
+    try:
+        return read(kind, message)
+    except Malformed as error:
+        raise MessageError(f"grpc: error unmarshalling request: {error}") from error
+
+
+async def serve_unary(service: StoreService, row: Row, call: Call) -> None:
+    message = await call.next()
+    if message is None:
+        raise MessageError("unexpected EOF")
+    call.answer(await answer_to(service, row, call.head, message))
+
+
+async def answer_to(service: StoreService, row: Row, head: Head, message: bytes) -> Answer:
+    kind, handler, encoder = row
+    request = read_message(kind, message)
+    if wants_leader(head):
+        service.require_leader()
+    if kind in _NEED_VOTER and not getattr(request, "serializable", False):
+        service.require_voter()
+    response = await handler(service, request)
+    revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
+    header = encode.header_field(service.header(revision))  # None means the current revision
+    if long_answers.is_long(response):
+        return await service.paced(long_answers.as_protobuf(header, response))
+    return encoder(header, response)

@@ -1,0 +1,115 @@
+"""Tracks the deadlines of leases on one member. Pure: the caller passes the time.
+
+Every member follows the renewals it applies, so that a new leader has deadlines at once: never too early ones,
+since it applied each renewal after the leader did. On taking office it adds the time since the lease's last
+renewal in which nobody led and so nobody could renew, up to the lease's full time. A member that knows no
+deadlines, after a snapshot, gives every lease its full time, or what was last checkpointed of a long one. A lease
+may live too long, never too short.
+
+A heap holds one entry per (re)newal; entries that a later one has overtaken are dropped when they surface,
+and the heap is rebuilt when most of it is stale.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Iterable
+
+from balsa_store.lease.table import Lease
+
+MAX_EXPIRED_PER_TURN = 1000
+CHECKPOINT_INTERVAL_S = 300.0  # as in etcd; only leases that are longer than this need a checkpoint
+RETRY_S = 1.0  # an expiry whose proposal failed is due again after this
+_MAX_OUTAGES = 8
+
+
+class LeaseClock:
+    def __init__(self) -> None:
+        self._deadlines: dict[int, float] = {}
+        self._heap: list[tuple[float, int]] = []
+        # The start and end of each outage that no deadline includes yet.
+        self._outages: list[tuple[float, float]] = []
+
+    def set(self, id: int, deadline: float) -> None:
+        self._deadlines[id] = deadline
+        heapq.heappush(self._heap, (deadline, id))
+        if len(self._heap) > 2 * len(self._deadlines) + 64:
+            self._rebuild_heap()
+
+    def renewed(self, lease: Lease, now: float) -> None:
+        self.set(lease.id, now + lease.ttl_s)
+
+    def removed(self, id: int) -> None:
+        self._deadlines.pop(id, None)
+
+    def restart(self, leases: Iterable[Lease], now: float) -> None:
+        """Give every lease its full TTL or its checkpointed time again, since the elapsed time is unknown."""
+        self._deadlines = {lease.id: _deadline_from(lease, now) for lease in leases}
+        self._rebuild_heap()
+
+    def note_outage(self, start: float, end: float) -> None:
+        """Record a time without a leader, which `take_office` gives back to the leases that it has affected."""
+        self._outages.append((start, end))
+        if len(self._outages) > _MAX_OUTAGES:
+            # The oldest outage moves up to the next one. It then affects more leases, and so shortens none.
+            (first_start, first_end), (next_start, next_end) = self._outages[:2]
+            self._outages[:2] = [(next_start - (first_end - first_start), next_end)]
+
+    def take_office(self, leases: Iterable[Lease], now: float, silence_s: float) -> None:
+        """Extend each lease's deadline on a new leader by `silence_s` and by the outages since its last renewal,
+        but not beyond what `restart` would give.
+        """
+        self._deadlines = {
+            lease.id: min(self._after_outages(lease, now) + silence_s, _deadline_from(lease, now))
+            for lease in leases
+        }
+        self._outages.clear()
+        self._rebuild_heap()
+
+    def _after_outages(self, lease: Lease, now: float) -> float:
+        deadline = self._deadlines.get(lease.id, now + lease.ttl_s)
+        renewed_at = deadline - lease.ttl_s  # After a checkpoint this is too early, which only adds time.
+        for start, end in self._outages:
+            if end > renewed_at:
+                deadline += end - max(start, renewed_at)
+        return deadline
+
+    def expired(self, now: float) -> list[int]:
+        """Return the leases whose time is up, the oldest first; each is due again after `RETRY_S` unless it is
+        removed.
+        """
+        due: list[int] = []
+        while self._heap and self._heap[0][0] <= now and len(due) < MAX_EXPIRED_PER_TURN:
+            deadline, id = heapq.heappop(self._heap)
+            if self._deadlines.get(id) == deadline:
+                due.append(id)
+        for id in due:
+            self.set(id, now + RETRY_S)
+        return due
+
+    def next_deadline(self) -> float | None:
+        while self._heap and self._deadlines.get(self._heap[0][1]) != self._heap[0][0]:
+            heapq.heappop(self._heap)
+        return self._heap[0][0] if self._heap else None
+
+    def remaining_s(self, id: int, now: float) -> float:
+        return max(0.0, self._deadlines.get(id, now) - now)
+
+    def checkpoints(self, leases: Iterable[Lease], now: float) -> list[tuple[int, int]]:
+        """Return (id, remaining seconds) of the long leases, for the leader to propose every
+        `CHECKPOINT_INTERVAL_S`. The seconds are rounded up, so that a checkpoint never shortens a lease.
+        """
+        return [
+            (lease.id, math.ceil(self.remaining_s(lease.id, now)))
+            for lease in leases
+            if lease.ttl_s > CHECKPOINT_INTERVAL_S and self.remaining_s(lease.id, now) >= 1
+        ]
+
+    def _rebuild_heap(self) -> None:
+        self._heap = [(deadline, id) for id, deadline in self._deadlines.items()]
+        heapq.heapify(self._heap)
+
+
+def _deadline_from(lease: Lease, now: float) -> float:
+    return now + (lease.remaining_s or lease.ttl_s)

@@ -1,0 +1,164 @@
+"""Leads each client connection to the service that is meant for its kind of client.
+
+A frontend has the transports of one service: gRPC, the JSON gateway and the channel. A member has up to three:
+
+    regular  for every client that is not one of the following
+    guest    for a certificate from `--guest-ca-file` (see `guests`)
+    plain    for a client without TLS on a port that serves TLS too, so that the member list gives it http:// URLs
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import ssl
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from functools import partial
+from typing import cast
+from urllib.parse import urlsplit
+
+from balsa_base.transport import tls_layer
+from balsa_certs.client_certificates import trust_anchor
+from balsa_store.api.calls import Calls
+from balsa_store.api.channel.connection import ChannelConnection
+from balsa_store.api.gateway.json_gateway import JsonGateway
+from balsa_store.api.gateway.json_streams import JsonStreams
+from balsa_store.api.grpc.listener import (
+    FIRST_BYTES_TIMEOUT_S,
+    GrpcMethods,
+    PlainProtocolSelector,
+    ProtocolSelector,
+)
+from balsa_store.api.http.http1 import Server
+from balsa_store.api.probes import Probes
+from balsa_store.auth.reserved import ReservedKeys
+from balsa_store.client import channel_frames
+from balsa_store.member import flags
+from balsa_store.service.auth import TokenKeeper
+from balsa_store.service.guests import GuestService
+from balsa_store.service.service import StoreService
+
+_TLS_HANDSHAKE = b"\x16"  # A TLS connection begins with this byte, and no HTTP request does.
+
+Factory = Callable[[], asyncio.Protocol]
+
+
+@dataclass(frozen=True, slots=True)
+class _Frontend:
+    server: Server
+    methods: GrpcMethods
+
+
+class Frontends:
+    """The frontends of one member. `guest_authorities` has the DER certificates of `--guest-ca-file`."""
+
+    def __init__(
+        self,
+        args: argparse.Namespace,
+        service: StoreService,
+        tokens: TokenKeeper,
+        probes: Probes,
+        calls: Calls,
+        guest_authorities: Collection[bytes] = (),
+    ) -> None:
+        self._args, self._service = args, service
+        self._tokens, self._probes, self._calls = tokens, probes, calls
+        self._guest_authorities = guest_authorities
+        # Each server has its own limit on connections, so guests cannot lock others out.
+        self.servers: list[Server] = []
+        self._regular = self._build(service)
+        self._guest = self._build(self._guest_service()) if guest_authorities else self._regular
+        has_mixed_ports = any(len(each) > 1 for each in flags.client_listeners(args).values())
+        self._plain = self._build(self._plain_service()) if has_mixed_ports else self._regular
+
+    def accepting(
+        self, schemes: Collection[str], tls: ssl.SSLContext | None, handshake_timeout_s: float
+    ) -> Factory:
+        """Return the protocol factory for a listener that serves "http", "https" or both."""
+        secure = tls_layer.accepting(
+            partial(_CertificateSelector, self._selector_for), tls, handshake_timeout_s
+        )
+        if "http" not in schemes:
+            return secure
+        frontend = self._plain if "https" in schemes else self._regular
+        plain = partial(PlainProtocolSelector, frontend.server, frontend.methods)
+        return partial(_SchemeSelector, secure, plain) if "https" in schemes else plain
+
+    def _selector_for(self, tls: ssl.SSLObject) -> asyncio.Protocol:
+        anchor = trust_anchor(tls)
+        is_guest = anchor is None or anchor in self._guest_authorities  # An unknown CA gets the least access.
+        frontend = self._guest if is_guest else self._regular
+        return ProtocolSelector(frontend.server, frontend.methods)
+
+    def _guest_service(self) -> StoreService:
+        prefixes = (each.encode() for each in flags.split(self._args.guest_denied_prefixes))
+        service = GuestService(self._service, ReservedKeys(prefixes))
+        if self._args.guest_host:
+            service.client_url = partial(_with_host, self._args.guest_host)
+        return service
+
+    def _plain_service(self) -> StoreService:
+        regular = self._service
+        service = StoreService(regular.engine, regular.machine, regular.leases, regular.limits)
+        service.share_with(regular)
+        service.client_url = _without_tls
+        return service
+
+    def _build(self, service: StoreService) -> _Frontend:
+        args, tokens, calls = self._args, self._tokens, self._calls
+        gateway = JsonGateway(service, tokens, self._probes, JsonStreams(service, tokens).handlers(), calls)
+        server = Server(gateway, args.max_concurrent_connections)
+        server.extra_request_bytes = flags.extra_request_bytes(args)
+        server.keepalive_min_time_s = args.grpc_keepalive_min_time
+        server.certificates_name_users = args.client_cert_auth
+        server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
+        self.servers.append(server)
+        return _Frontend(
+            server, GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
+        )
+
+
+def _with_host(host: str, url: str) -> str:
+    parts = urlsplit(url)
+    return f"{parts.scheme}://{host}:{parts.port}" if parts.hostname in flags.LOOPBACK else url
+
+
+def _without_tls(url: str) -> str:
+    parts = urlsplit(url)
+    return parts._replace(scheme="http").geturl() if parts.hostname in flags.LOOPBACK else url
+
+
+def _hand_over(transport: asyncio.Transport, protocol: asyncio.Protocol) -> None:
+    transport.set_protocol(protocol)
+    protocol.connection_made(transport)
+
+
+class _CertificateSelector(asyncio.Protocol):
+    """A placeholder protocol that hands a TLS connection to the frontend for the client's certificate."""
+
+    def __init__(self, choose: Callable[[ssl.SSLObject], asyncio.Protocol]) -> None:
+        self._choose = choose
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        _hand_over(cast(asyncio.Transport, transport), self._choose(transport.get_extra_info("ssl_object")))
+
+
+class _SchemeSelector(asyncio.Protocol):
+    """A placeholder protocol for a port that serves clients with and without TLS. The first byte decides."""
+
+    def __init__(self, secure: Factory, plain: Factory) -> None:
+        self._secure, self._plain = secure, plain
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transports do not subclass it
+        self._silence = asyncio.get_running_loop().call_later(FIRST_BYTES_TIMEOUT_S, self._transport.abort)
+
+    def data_received(self, data: bytes) -> None:
+        self._silence.cancel()
+        protocol = self._secure() if data.startswith(_TLS_HANDSHAKE) else self._plain()
+        _hand_over(self._transport, protocol)
+        protocol.data_received(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._silence.cancel()

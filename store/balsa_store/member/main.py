@@ -1,0 +1,370 @@
+"""`balsa store`: runs one member from its start to its shutdown, and dispatches the subcommands about members.
+
+Start: flags → TLS → engine (which loads what is on the disk) → client listener, once the member takes part. Stop:
+no new connections, what is in flight is answered, the leader hands over, the log is closed. If the engine fails
+the process ends with its reason; whoever supervises it starts it again. A member that the cluster does without
+ends with a status of its own (`endings`), or comes back as a new one (`rejoin`).
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import importlib
+import os
+import signal
+import socket
+import ssl
+import time
+from collections.abc import Coroutine, Mapping
+from pathlib import Path
+from typing import Any
+
+from balsa_base.program import logs, process, watchdog
+from balsa_base.program.process import FatalError, Lifecycle
+from balsa_base.program.scratch import ScratchSpace
+from balsa_certs.errors import CertsError
+from balsa_certs.tls import Reloader, client_context, server_context, trust_bundle
+from balsa_store.api import named_writes
+from balsa_store.api.calls import Calls
+from balsa_store.api.grpc.listener import offer
+from balsa_store.api.http.http1 import Server
+from balsa_store.api.metrics import Metrics
+from balsa_store.api.probes import Probes
+from balsa_store.backup import etcd_directory, recovery
+from balsa_store.member import (
+    config_file,
+    flags,
+    housekeeping,
+    lone_member,
+    metrics_listener,
+    new_cluster,
+    rejoin,
+    rescue,
+)
+from balsa_store.member.endings import fatal
+from balsa_store.member.frontends import Frontends
+from balsa_store.member.join import ask_cluster, join_context
+from balsa_store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
+from balsa_store.raft.config import Limits as RaftLimits
+from balsa_store.raft.errors import Differs, Diverged, Foreign, Incomplete
+from balsa_store.raft.network.measured import MeasuredDisk, PeerStats
+from balsa_store.raft.network.transport import PeerTransport
+from balsa_store.raft.storage import power_loss
+from balsa_store.raft.storage.packed_entries import BlockFiles
+from balsa_store.service.auth import TokenKeeper
+from balsa_store.service.hash_check import HashCheck, is_only_in_memory
+from balsa_store.service.service import VERSION, StoreService
+from balsa_store.service.service_parts import Limits
+from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.machine import StoreMachine
+
+STOP_GRACE_S = 2.0
+BACKLOG = 1024
+HANDSHAKE_TIMEOUT_S = 10.0
+COMMANDS = {
+    "certs": "balsa_store.cli.certs_command",
+    "snapshot": "balsa_store.cli.snapshot_command",
+    "status": "balsa_store.cli.status_command",
+    "verify": "balsa_store.cli.verify_command",
+}
+
+log = logs.get("store")
+parser = flags.parser
+
+
+def main(argv: list[str]) -> int:
+    if argv and argv[0] in COMMANDS:
+        command = importlib.import_module(COMMANDS[argv[0]])  # imported here, since no member needs it
+        return int(command.main(argv[1:]))
+    if argv[:1] == ["serve"]:
+        argv = argv[1:]
+    # A cluster's members do not follow the shell that started it.
+    environment = {} if watchdog.VARIABLE in os.environ else dict(os.environ)
+    variable_flags = flags.of_environment(environment)
+
+    async def warn_and_serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+        if not args.config_file:
+            if unknown := flags.unknown_variables(environment):
+                log.warning("these variables have no effect", variables=",".join(unknown))
+            for flag in flags.overridden(variable_flags, argv):
+                log.warning("a flag overrides its ETCD_ variable; etcd would refuse to start", flag=flag)
+        await serve(args, lifecycle)
+
+    words = config_file.expanded([*variable_flags, *argv])
+    return process.run("store", parser(), words, warn_and_serve, works_in_batches=True)
+
+
+async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    flags.check(args)
+    _refuse_data_of_etcd(args)
+    flags.choose_durability(args)
+    new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
+    if flags.is_alone(args) or flags.has_plain_peers(args):
+        lone_member.make_certificates(args)
+    try:
+        while not lifecycle.stopping.is_set():
+            await _serve_or_rejoin(args, lifecycle)
+    except (StorageError, OSError) as error:
+        if isinstance(error, Diverged | Differs):
+            recovery.keep_stopped(flags.data_dir(args))
+        if not isinstance(error, Forgotten) and not recovery.advice_after(error, flags.data_dir(args)):
+            raise FatalError(str(error)) from error
+        raise fatal(error, flags.data_dir(args)) from error
+
+
+def _refuse_data_of_etcd(args: argparse.Namespace) -> None:
+    try:
+        etcd_directory.check(flags.data_dir(args))
+        if not args.data_dir:
+            etcd_directory.check_default(args.name, flags.data_dir(args))
+    except StorageError as error:
+        raise FatalError(str(error)) from error
+    except OSError as error:
+        raise fatal(error, flags.data_dir(args)) from error
+
+
+async def _serve_or_rejoin(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    """Run the member until it is stopped, or has made room for a new one. Raises as `_serve` does."""
+    recovery.check_not_kept_stopped(flags.data_dir(args))
+    try:
+        if args.rejoin and flags.joins(args):
+            await _ends_before_stop(lifecycle, rejoin.take_place(args, _peer_contexts(args)[1]))
+        if not lifecycle.stopping.is_set():
+            await _serve(args, lifecycle)
+    except (Corrupted, Differs, Foreign, Incomplete) as damage:
+        if isinstance(damage, Differs) and not await is_only_in_memory(damage, flags.data_dir(args)):
+            raise
+        await _ends_before_stop(lifecycle, rejoin.replace_damaged(args, _peer_contexts(args)[1], damage))
+    except Forgotten as error:
+        if not args.rejoin:
+            raise
+        rejoin.make_room(args, error)
+        args.initial_cluster_state = "existing"
+
+
+async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None]) -> bool:
+    """Run `work` until it ends or the process is told to stop, and return whether it ended first."""
+    task = asyncio.create_task(work)
+    await lifecycle.until_stopped(task)
+    if task.cancel():
+        await asyncio.wait([task])
+    return not task.cancelled()
+
+
+async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    """Run the member until it is stopped. Raises StorageError, OSError, FatalError."""
+    client_tls, reloaders = _contexts(args)
+    guest_authorities = _trust_guests(args, client_tls)
+    loop = asyncio.get_running_loop()
+    leases = LeaseKeeper(loop.time, time.time)
+    tokens = TokenKeeper(loop.time, args.auth_token_ttl)
+    scratch = ScratchSpace(flags.data_dir(args), housekeeping.exit_on_damage)
+    machine = StoreMachine(leases, tokens, scratch)
+    disk = MeasuredDisk()
+    engine = RaftNode(
+        await _raft_config(args, reloaders),
+        machine,
+        disk=disk,
+        version=lambda: machine.version,
+        block_files=BlockFiles(scratch, lambda: machine.store.size_bytes),
+        answer_hash=lambda revision, is_suspected: hashes.answer(revision, is_suspected),
+    )
+    service = StoreService(engine, machine, leases, _limits(args))
+    hashes: HashCheck = HashCheck(service, engine.ask_hash)
+    engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
+    machine.on_auth_command = engine.save_commit_index  # a crash must not bring revoked access back
+    sockets = _listen(args)
+    if not await _ends_before_stop(lifecycle, _start(engine, [sock for sock, _ in sockets])):
+        return  # stopped during the start, in which a repair may wait long for other members
+    # This is a plain signal handler, since the event loop would run its own only after the timers.
+    signal.signal(signal.SIGCONT, lambda *_: engine.note_suspension())
+    calls = Calls(timed=args.metrics == "extensive")
+    metrics = Metrics(service, calls, disk, lambda: _peers(engine))
+    probes = Probes(service, metrics)
+    frontends = Frontends(args, service, tokens, probes, calls, guest_authorities)
+    metrics.server, *metrics.other_servers = frontends.servers
+    listeners: list[asyncio.Server] = []
+    tasks = [asyncio.create_task(_until_failed(engine, args))]
+    try:
+        if addresses := flags.metrics_addresses(args):
+            tasks.append(asyncio.create_task(metrics_listener.serve(args, addresses, _bind, probes)))
+        await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
+        tokens.replaced()  # the log does not show which of the replayed tokens have expired
+        for sock, schemes in sockets if not lifecycle.stopping.is_set() else ():
+            accept = frontends.accepting(schemes, client_tls, HANDSHAKE_TIMEOUT_S)
+            listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
+            log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
+        work = _background(args, service, frontends.servers, leases, reloaders, loop.time)
+        work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
+        work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
+        tasks += [asyncio.create_task(each) for each in (*work, housekeeping.tend_scratch(scratch))]
+        with power_loss.obeyed(disk):
+            await lifecycle.until_stopped(*tasks)
+    finally:
+        for listener in listeners:
+            listener.close()
+        for sock, _ in sockets:
+            sock.close()
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        # Hand over leadership first, so that requests in flight end well, and the others have a leader at once.
+        await asyncio.gather(engine.stop(), *(each.stop(STOP_GRACE_S) for each in frontends.servers))
+        rescue.save_if_homeless(flags.data_dir(args), service)
+
+
+async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:
+    """Start the Raft engine, and close the sockets if that fails. Raises StorageError, OSError."""
+    try:
+        await engine.start()
+    except (StorageError, OSError):
+        for sock in sockets:
+            sock.close()
+        raise
+
+
+def _background(
+    args: argparse.Namespace,
+    service: StoreService,
+    servers: list[Server],
+    leases: LeaseKeeper,
+    reloaders: list[Reloader],
+    now: Any,
+) -> list[Coroutine[Any, Any, None]]:
+    return [
+        leases.run(service.engine, lambda: service.machine.leases),
+        service.guard_quota(),
+        named_writes.expire_sessions(service),
+        housekeeping.release_memory(service),
+        housekeeping.shrink_log(service),
+        housekeeping.tend_collector(service),
+        *map(housekeeping.sweep_connections, servers),
+        housekeeping.notify_progress(service, args.watch_progress_notify_interval),
+        _forever(housekeeping.auto_compact(service.as_member(), flags.retention(args), now)),
+        *([_forever(rejoin.promote_itself(service.engine))] if args.rejoin and not args.stay_learner else []),
+        *(reloader.run() for reloader in reloaders),
+    ]
+
+
+def _peers(engine: RaftNode) -> Mapping[int, PeerStats]:
+    return engine.transport.stats if isinstance(engine.transport, PeerTransport) else {}
+
+
+async def _forever(work: Coroutine[Any, Any, None]) -> None:
+    """Run the work and then wait for ever, because a background task that returns would end the process."""
+    await work
+    await asyncio.Event().wait()
+
+
+async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
+    """Wait until the Raft engine fails, then raise Diverged, Forgotten, or a FatalError with advice."""
+    failure = await engine.wait_stopped()
+    if isinstance(failure, Diverged | Forgotten):
+        raise failure
+    raise fatal(failure, flags.data_dir(args)) from failure
+
+
+def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Reloader]]:
+    """Return the TLS context for clients with its reloader, or None and no reloader if no listener uses TLS."""
+    if not flags.has_tls_clients(args):
+        return None, []
+    try:
+        context = server_context(args.cert_file, args.key_file, args.trusted_ca_file)
+    except CertsError as error:
+        raise FatalError(str(error)) from error
+    offer(context)
+    return context, [Reloader(context, args.cert_file, args.key_file)]
+
+
+def _trust_guests(args: argparse.Namespace, client_tls: ssl.SSLContext | None) -> set[bytes]:
+    """Make the client listeners accept the certificates of guests, and return their CAs as DER. The peer listener
+    has another context, and does not accept them. Raises FatalError."""
+    if not args.guest_ca_file:
+        return set()
+    if client_tls is None:
+        raise FatalError("--guest-ca-file needs an https:// URL in --listen-client-urls")
+    try:
+        return set(
+            map(ssl.PEM_cert_to_DER_cert, trust_bundle(client_tls, Path(args.guest_ca_file).read_bytes()))
+        )
+    except (OSError, CertsError) as error:
+        raise FatalError(f"cannot read the CA {args.guest_ca_file}: {error}") from error
+
+
+def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    """Return the TLS contexts for accepting peers and for dialling them. Raises FatalError."""
+    cert, key, ca = args.peer_cert_file, args.peer_key_file, args.peer_trusted_ca_file
+    try:
+        return server_context(cert, key, ca), client_context(ca, cert, key, min_tls13=True)
+    except CertsError as error:
+        raise FatalError(str(error)) from error
+
+
+async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> RaftConfig:
+    cert, key = args.peer_cert_file, args.peer_key_file
+    try:
+        server, client = _peer_contexts(args)
+        reloaders += [Reloader(context, cert, key) for context in (server, client)]
+        members = flags.initial_cluster(args)
+        join = None
+        if flags.joins(args) and args.join_endpoints:
+            join = await ask_cluster(
+                flags.split(args.join_endpoints), join_context(args, client), members[args.name]
+            )
+        return RaftConfig(
+            name=args.name,
+            data_dir=flags.data_dir(args),
+            initial_members=members,
+            cluster_token=args.initial_cluster_token,
+            join=join,
+            existing=flags.joins(args),
+            listen_urls=flags.split(args.listen_peer_urls),
+            advertise_client_urls=flags.split(args.advertise_client_urls or args.listen_client_urls),
+            server_tls=server,
+            client_tls=client,
+            heartbeat_interval_s=args.heartbeat_interval / 1000,
+            election_timeout_s=args.election_timeout / 1000,
+            snapshot_count=args.snapshot_count,
+            limits=RaftLimits(request_bytes=RaftLimits().request_bytes + flags.extra_request_bytes(args)),
+        )
+    except ValueError as error:
+        raise FatalError(str(error)) from error
+
+
+def _limits(args: argparse.Namespace) -> Limits:
+    election_timeout_s = args.election_timeout / 1000
+    return Limits(
+        request_bytes=args.max_request_bytes,
+        txn_ops=args.max_txn_ops,
+        quota_bytes=args.quota_backend_bytes or Limits().quota_bytes,
+        request_timeout_s=5.0 + 2 * election_timeout_s,
+        min_lease_ttl_s=max(1, -(-3 * args.election_timeout // 2000)),
+    )
+
+
+def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, set[str]]]:
+    """Bind the client sockets, and return each with the schemes that it serves."""
+    if args.listen_client_fd is not None:
+        return [
+            (socket.socket(fileno=os.dup(args.listen_client_fd)), {"https"})
+        ]  # a restart needs the original
+    listeners = flags.client_listeners(args).items()
+    return [(_bind(flags.ListenAddress(*address)), schemes) for address, schemes in listeners]
+
+
+def _bind(address: flags.ListenAddress) -> socket.socket:
+    sock = None
+    try:
+        family, kind, protocol, _, where = socket.getaddrinfo(
+            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+        sock = socket.socket(family, kind, protocol)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind(where)
+    except OSError as error:
+        if sock is not None:
+            sock.close()
+        raise FatalError(f"cannot listen on {address.host}:{address.port}: {error}") from error
+    sock.setblocking(False)
+    return sock

@@ -1,0 +1,148 @@
+"""The background tasks with which a running member looks after its membership.
+
+It publishes its name and client URLs, hands leadership over if a peer does not know it yet, and warns while it
+waits for other members.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Protocol
+
+from balsa_base.program import logs
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.core.replica import Replica
+from balsa_store.raft.interface import Member, RaftError
+from balsa_store.raft.membership import Change, Operation
+from balsa_store.raft.network.discovery import who_is_there
+from balsa_store.raft.storage.directory import Storage
+
+AWAITED_S = 5.0
+"""The interval between two warnings that this member waits for others."""
+
+_log = logs.get("store.raft")
+
+
+class Node(Protocol):
+    """The requests of the engine that the chores make."""
+
+    def propose(self, command: bytes, *, change: Change) -> Awaitable[Any]: ...
+
+    async def read_index(self) -> int: ...
+
+    async def transfer_leadership(self, to_member_id: int) -> None: ...
+
+
+class MemberChores:
+    def __init__(
+        self,
+        node: Node,
+        replica: Replica,
+        config: RaftConfig,
+        storage: Storage,
+        clock: Callable[[], float],
+    ) -> None:
+        self._node = node
+        self._replica = replica
+        self._config = config
+        self._storage = storage
+        self._clock = clock
+        self._is_stopped = False
+        self._tasks: list[asyncio.Task[None]] = []
+        self._inquiries: dict[int, asyncio.Task[None]] = {}  # the latest one for each refusing peer
+        replica.greeter.on_deferred = self._begin_inquiry
+
+    def start(self) -> None:
+        chores = (self._publish(), self._warn_of_missing_members(), self._remind_of_loss())
+        self._tasks = [asyncio.ensure_future(each) for each in chores]
+
+    async def stop(self) -> None:
+        self._is_stopped = True
+        tasks = [*self._tasks, *self._inquiries.values()]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _begin_inquiry(self, peer: Member) -> None:
+        latest = self._inquiries.get(peer.id)
+        if not self._is_stopped and (latest is None or latest.done()):
+            self._inquiries[peer.id] = asyncio.ensure_future(self._hand_over_if_unknown(peer))
+
+    async def _hand_over_if_unknown(self, peer: Member) -> None:
+        """Hand leadership to a voter that `peer` knows, if the peer has missed this leader's addition.
+
+        The peer accepts entries only from members that it knows, so it would otherwise never catch up. Its next
+        refusal repeats a failed attempt.
+        """
+        replica, tls, timeout_s = self._replica, self._config.client_tls, self._config.election_timeout_s
+        core = replica.core
+        if tls is None or not core.is_leader:
+            return
+        await asyncio.sleep(timeout_s)  # a peer that has just started may find the addition in its own log
+        with suppress(OSError, RaftError):
+            found = await who_is_there(peer.peer_urls, tls)
+            known = {member.id for member in found.members}
+            if self._storage.member_id in known or replica.leadership.transferring:
+                return
+            heirs = [
+                voter
+                for voter in known & replica.membership.voters
+                if replica.is_connected(voter) and self._clock() - core.heard_from(voter) < timeout_s
+            ]
+            if heirs and core.is_leader:
+                _log.info("handing over, because a member does not know this leader yet", member=peer.name)
+                await self._node.transfer_leadership(max(heirs, key=core.match))
+
+    async def _warn_of_missing_members(self) -> None:
+        while self._replica.greeter.awaited:
+            await asyncio.sleep(AWAITED_S)
+            if not (awaited := self._replica.greeter.awaited):
+                return
+            if refusing := self._replica.greeter.refusing:
+                _log.warning(
+                    "other members know this one by other data. If you are restoring the whole store, stop and "
+                    "restore those members too. Otherwise replace this member; see docs/guides/store-recovery.md",
+                    refusing=", ".join(refusing),
+                )
+            else:
+                _log.warning(
+                    "a new or restored cluster begins when all its first members have met once",
+                    missing=", ".join(awaited),
+                )
+
+    async def _remind_of_loss(self) -> None:
+        log = self._storage.log
+        while log.has_lost_entries:
+            _log.warning(
+                "waiting for a leader that has the entries which the disk lost: start the other members, "
+                "or see docs/guides/store-recovery.md if none has them",
+                has_up_to=log.last_index,
+                had_up_to=log.wal.floor[1],
+            )
+            await asyncio.sleep(AWAITED_S)
+
+    async def _publish(self) -> None:
+        """Propose this member's name, client URLs and data ID as a membership change, and retry until the
+        membership has them.
+        """
+        urls, data_id = tuple(self._config.advertise_client_urls), self._storage.identity.data_id
+        is_current = False  # At the start the membership is the snapshot's, which later entries may change.
+        while True:
+            member = self._replica.membership.members.get(self._storage.member_id)
+            if member is None:
+                return
+            published = replace(member, name=self._config.name, client_urls=urls, data_id=data_id)
+            if member == published and is_current:
+                return
+            try:
+                if member == published:
+                    await self._node.read_index()
+                else:
+                    await self._node.propose(b"", change=Change(Operation.PUBLISH, published))
+                is_current = True
+            except RaftError as error:
+                _log.debug("cannot publish the client URLs yet", why=str(error))
+                await asyncio.sleep(self._config.heartbeat_interval_s)

@@ -1,0 +1,1 @@
+"""The connections between members, their handshake, and the requests of members that are not yet peers."""

@@ -1,0 +1,109 @@
+"""Answers the requests that arrive on the peer port instead of a greeting: for the list of members, for data with
+which a member repairs itself, and for the store's hash."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import Protocol
+
+import msgpack
+
+from balsa_base.transport.tls_layer import common_name
+from balsa_store.raft.codec import Message
+from balsa_store.raft.errors import ProtocolError
+from balsa_store.raft.interface import Member
+from balsa_store.raft.membership import Membership
+
+REQUESTS = frozenset({"members_request", "repair_request", "download_request", "hash_request"})
+_RETRY_S = 0.01
+
+AnswerHash = Callable[[int, bool], Awaitable[int | None]]
+"""It gets a revision and whether this member is suspected, and returns its hash, or None if it cannot tell."""
+
+
+class Caller(Protocol):
+    """The connection on which a request has arrived. When it ends, it cancels `hashing`, which is the task
+    of any answer that is still to come.
+    """
+
+    transport: asyncio.Transport | None
+    hashing: asyncio.Task[None] | None
+
+    def write(self, message: Message) -> None: ...
+
+    def greeted(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class PeerRequests:
+    def __init__(
+        self,
+        member_id: int,
+        cluster_id: int,
+        answer_repair: Callable[[Message], Message | None] | None,
+        answer_hash: AnswerHash | None,
+    ) -> None:
+        self._member_id = member_id
+        self._cluster_id = cluster_id
+        self._answer_repair = answer_repair
+        self._answer_hash = answer_hash
+
+    def answer(self, caller: Caller, request: Message, members: Mapping[int, Member], applied: int) -> None:
+        """Answer one of the `REQUESTS`. `members` are those at the log index `applied`. Raises ProtocolError."""
+        if request["type"] == "members_request":
+            # The caller wants to join, so its certificate from the store's CA is all that authorizes it.
+            packed: bytes = msgpack.packb(Membership(members).pack())
+            caller.write(
+                {"type": "members_reply", "cluster_id": self._cluster_id, "members": packed, "index": applied}
+            )
+            return
+        check_member(caller.transport, request, [each.name for each in members.values()], self._cluster_id)
+        if caller.hashing is not None:
+            raise ProtocolError(f"a {request['type']} on a connection that still waits for an answer")
+        if request["type"] == "hash_request":
+            caller.greeted()
+            caller.hashing = asyncio.create_task(self._send_hash_reply(caller, request))
+        elif self._answer_repair is not None:
+            if (reply := self._answer_repair(request)) is None:
+                caller.greeted()
+                caller.hashing = asyncio.create_task(_send_when_ready(caller, request, self._answer_repair))
+            else:
+                caller.write(reply)
+
+    async def _send_hash_reply(self, caller: Caller, request: Message) -> None:
+        try:
+            if self._answer_hash is not None:
+                checksum = await self._answer_hash(request["revision"], request["is_suspected"])
+                if checksum is not None:
+                    caller.write({"type": "hash_reply", "member_id": self._member_id, "hash": checksum})
+        finally:
+            caller.close()
+
+
+async def _send_when_ready(
+    caller: Caller, request: Message, answer_repair: Callable[[Message], Message | None]
+) -> None:
+    """Send the reply to a repair request as soon as there is one, which is when this member's term is synced.
+
+    A refusal would not do: a follower that gets no reply follows this member without comparing their logs, and a
+    member under repair starts its download of the snapshot again.
+    """
+    try:
+        while (reply := answer_repair(request)) is None:  # noqa: ASYNC110  # the sync may run in a thread
+            await asyncio.sleep(_RETRY_S)
+        caller.write(reply)
+    finally:
+        caller.close()
+
+
+def check_member(
+    connection: asyncio.BaseTransport | None, request: Message, names: Collection[str], cluster_id: int
+) -> None:
+    """Refuse a request for data unless it is from one of the named members of this cluster: the certificates of
+    clients may have the same authority. Raises ProtocolError."""
+    name = common_name(connection)
+    is_member = name and name in names
+    if not is_member or request["cluster_id"] != cluster_id:
+        raise ProtocolError(f"a {request['type']} that is not from a member of this cluster")

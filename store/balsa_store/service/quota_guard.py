@@ -1,0 +1,66 @@
+"""Refuses writes and raises the NOSPACE alarm when the store reaches its quota."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NoReturn
+
+from balsa_base.program.ticks import POLL_S, tick
+from balsa_store import data_version
+from balsa_store.mvcc.errors import NoSpace, RequestError
+from balsa_store.service import quota
+from balsa_store.service.service_parts import Service
+from balsa_store.state import commands as c
+from balsa_store.state import version_switch
+
+
+async def write_near_quota(
+    service: Service, command: c.Command, name: c.Name | None, check: Callable[[], object] | None
+) -> Any:
+    """Propose a write that seems to reach the quota, unless it still does with an up-to-date size. Raises
+    RequestError."""
+    await _update_size(service)
+    service.auth.require_user()
+    if service.machine.store.size_bytes + quota.cost_bytes(command) >= service.limits.full_at_bytes:
+        if service.machine.store.holds_compacted_history:
+            raise NoSpace  # An alarm would outlast the snapshot or read that keeps this space in use.
+        await _raise_no_space(service)
+    return await service.propose(command, name, check)
+
+
+async def watch_size(service: Service) -> None:
+    """Check the store's size periodically, and raise the NOSPACE alarm when writes through other members have
+    taken this one to its quota.
+    """
+    while True:
+        before_bytes = service.machine.store.size_bytes
+        await tick(POLL_S)
+        if service.machine.store.size_bytes > max(before_bytes, service.limits.full_at_bytes - 1):
+            with suppress(RequestError):  # without a leader nothing grows, and the next write tries again
+                await _raise_no_space_if_full(service)
+
+
+async def _raise_no_space_if_full(service: Service) -> None:
+    await _update_size(service)
+    if (
+        service.machine.store.size_bytes >= service.limits.full_at_bytes
+        and not service.machine.store.is_in_use
+    ):
+        await _raise_no_space(service)
+
+
+async def _update_size(service: Service) -> None:
+    """Catch up and free compacted history, since a member that lags or replays its log has an old size."""
+    await service.linearize()
+    await service.release()
+
+
+async def _raise_no_space(service: Service) -> NoReturn:
+    member_id = service.engine.status().member_id
+    if (member_id, "NOSPACE") not in service.machine.alarms:
+        alarm: c.Command = c.NoSpaceUnlessCompacted(member_id, service.machine.store.compact_revision)
+        if not await version_switch.enable(service, data_version.CONDITIONAL_ALARM):
+            alarm = c.SetAlarm(member_id, "NOSPACE", active=True)
+        await service.as_member().propose(alarm)
+    raise NoSpace

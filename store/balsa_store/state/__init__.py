@@ -1,0 +1,1 @@
+"""The replicated state machine, the commands that change it, and the format of its snapshots."""

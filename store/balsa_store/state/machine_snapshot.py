@@ -1,0 +1,154 @@
+"""The format of the state machine's snapshots.
+
+    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, serials, keys
+
+The chunks of version, sessions and serials are left out until all members read them (see
+`balsa_store.data_version`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
+from typing import Protocol
+
+import msgspec
+
+from balsa_store import data_version
+from balsa_store.auth import messages as auth
+from balsa_store.auth.table import AuthTable
+from balsa_store.lease.table import Lease, LeaseTable
+from balsa_store.mvcc import snapshot
+from balsa_store.mvcc.store import MvccStore
+from balsa_store.state import commands as c
+from balsa_store.state.sessions import Session, SessionTable
+
+LEASES_PER_CHUNK = 1000
+
+Alarm = tuple[int, c.AlarmType]  # member id, kind
+
+_ALARMS, _USERS, _LEASES, _KEYS, _DOWNGRADE = b"A", b"U", b"L", b"K", b"D"
+_VERSION, _SESSION, _SERIALS = b"V", b"S", b"N"
+_encode = msgspec.msgpack.Encoder().encode
+_decode_alarms = msgspec.msgpack.Decoder(list[Alarm]).decode
+_decode_users = msgspec.msgpack.Decoder(auth.AuthState).decode
+_decode_leases = msgspec.msgpack.Decoder(list[Lease]).decode
+_decode_serials = msgspec.msgpack.Decoder(tuple[int, list[tuple[int, int]]]).decode  # (the last, by lease)
+_decode_version = msgspec.msgpack.Decoder(tuple[int, int]).decode  # (version, the sessions' clock)
+_decode_session = msgspec.msgpack.Decoder(Session).decode
+
+
+class State(Protocol):
+    """The parts of the state machine that a snapshot holds."""
+
+    alarms: set[Alarm]
+    auth: AuthTable
+    downgrade: str
+    version: int
+    sessions: SessionTable
+    leases: LeaseTable
+    store: MvccStore
+
+
+class MachineView:
+    """The state at one moment, in chunks; see `MvccView` for why that costs nothing."""
+
+    def __init__(self, machine: State) -> None:
+        self._alarms = sorted(machine.alarms)
+        self._users = None if machine.auth.is_pristine else machine.auth.dump()
+        self._downgrade = machine.downgrade
+        self._version, self._session_clock = machine.version, machine.sessions.clock
+        self._sessions = machine.sessions.dump()
+        self._leases = machine.leases.dump()
+        self._last_serial, self._serials = machine.leases.last_serial, machine.leases.serials.copy()
+        self._keys = snapshot.MvccView(machine.store)
+
+    def chunks(self) -> Iterator[bytes]:
+        try:
+            yield _ALARMS + _encode(self._alarms)
+            if self._users is not None:
+                yield _USERS + _encode(self._users)
+            if self._downgrade:
+                yield _DOWNGRADE + self._downgrade.encode()
+            if data_version.NAMED_WRITES.is_in(self._version):
+                yield _VERSION + _encode((self._version, self._session_clock))
+            for session in self._sessions:
+                yield _SESSION + _encode(session)
+            for leases in _lease_groups(self._leases):
+                yield _LEASES + _encode(leases)
+            if data_version.LEASE_STAMPS.is_in(self._version):
+                serials = iter(self._serials.items())
+                for _ in range(len(self._serials) // LEASES_PER_CHUNK + 1):
+                    yield _SERIALS + _encode((self._last_serial, list(islice(serials, LEASES_PER_CHUNK))))
+            yield from self._keys.chunks(_KEYS)
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        self._keys.close()
+
+
+def _lease_groups(leases: Iterable[Lease]) -> Iterator[list[Lease]]:
+    """Group leases into chunks by their number and the size of their keys. The format cannot split one lease."""
+    group: list[Lease] = []
+    size_bytes = 0
+    for lease in leases:
+        group.append(lease)
+        size_bytes += sum(map(len, lease.keys))
+        if len(group) == LEASES_PER_CHUNK or size_bytes >= snapshot.CHUNK_BYTES:
+            yield group
+            group, size_bytes = [], 0
+    if group:
+        yield group
+
+
+class Head:
+    """The parts of a snapshot that come before the keys."""
+
+    def __init__(self) -> None:
+        self.alarms: list[Alarm] = []
+        self.users: auth.AuthState | None = None
+        self.leases: list[Lease] = []
+        self.last_serial = 0
+        self.serials: list[tuple[int, int]] = []
+        self.downgrade = ""
+        self.version, self.session_clock = data_version.PROTOCOL_VERSION, 0
+        self.sessions: list[Session] = []
+
+
+def _split(chunks: Iterable[bytes], head: Head) -> Iterator[bytes]:
+    """Yield the key-value chunks of a snapshot, and decode its other chunks, such as leases, users and alarms, into
+    `head`. Raises Damaged.
+    """
+    for chunk in chunks:
+        kind, body = chunk[:1], chunk[1:]
+        try:
+            if kind == _KEYS:
+                yield body
+            elif kind == _ALARMS:
+                head.alarms += _decode_alarms(body)
+            elif kind == _USERS:
+                head.users = _decode_users(body)
+            elif kind == _LEASES:
+                head.leases += _decode_leases(body)
+            elif kind == _SERIALS:
+                head.last_serial, serials = _decode_serials(body)
+                head.serials += serials
+            elif kind == _DOWNGRADE:
+                head.downgrade = body.decode()
+            elif kind == _VERSION:
+                head.version, head.session_clock = _decode_version(body)
+            elif kind == _SESSION:
+                head.sessions.append(_decode_session(body))
+            else:
+                raise snapshot.Damaged(f"the snapshot has a chunk of unknown kind {kind!r}")
+        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            raise snapshot.Damaged(f"a chunk of the snapshot cannot be read: {error}") from error
+
+
+def read(chunks: Iterable[bytes]) -> tuple[Head, Iterator[bytes]]:
+    """Decode the chunks that come before the keys, and return them with the chunks of the keys. Raises Damaged."""
+    head = Head()
+    keys = _split(chunks, head)
+    first = next(keys, None)
+    return head, chain(() if first is None else (first,), keys)

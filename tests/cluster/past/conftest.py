@@ -1,8 +1,0 @@
-import pytest
-
-from cluster.past import journals
-
-
-@pytest.fixture(autouse=True)
-def every_warning_is_new():
-    journals.warn.cache_clear()

@@ -1,0 +1,38 @@
+"""Who can switch a cluster to a later data version, and which versions a member reads."""
+
+import pytest
+
+from balsa_store.auth import messages as m
+from balsa_store.data_version import LATEST_VERSION, LEASE_STAMPS, NAMED_WRITES, PROTOCOL_VERSION, is_readable
+from balsa_store.state import version_switch
+from tests.store.api.doubles import instant_service
+
+
+@pytest.fixture
+async def with_authentication():
+    service = instant_service()
+    await service.auth.add_user("root", "", no_password=True)
+    await service.auth.change(m.UserGrantRole("root", "root"))
+    await service.auth.change(m.Enable())
+    assert service.machine.version == PROTOCOL_VERSION
+    return service
+
+
+async def test_a_user_can_enable_named_writes_with_authentication_on(with_authentication):
+    assert await version_switch.enable(with_authentication.on_behalf_of("root"), NAMED_WRITES)
+
+
+async def test_a_member_can_enable_conditions_with_authentication_on(with_authentication):
+    assert await version_switch.enable(with_authentication.as_member(), LEASE_STAMPS)
+
+
+async def test_a_capability_that_the_cluster_has_needs_no_further_entry():
+    service = instant_service()
+    for _ in range(2):
+        assert await version_switch.enable(service, LEASE_STAMPS)
+    assert service.engine.index == 1
+
+
+def test_every_version_from_the_first_protocol_to_the_latest_is_readable():
+    readable = [each for each in range(LATEST_VERSION + 2) if is_readable(each)]
+    assert readable == list(range(PROTOCOL_VERSION, LATEST_VERSION + 1))

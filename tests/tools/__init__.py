@@ -1,0 +1,1 @@
+"""The tests of the `balsa` command and of the tools that use a cluster."""

@@ -1,0 +1,121 @@
+"""The rank test, and all that `--max-regression` must not pass."""
+
+import json
+import random
+
+import pytest
+
+from balsa_tools.bench import samples
+from tests.tools.bench.test_comparison import save
+
+BASELINE, HALF = (1000, 1010, 990, 1005, 995), (500, 510, 495, 490, 502)
+GATE = "bench --saved main branch --max-regression 10%"
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "p_value"),
+    [
+        ([1, 2, 3], [4, 5, 6], None),
+        ([1, 2, 3, 4], [5, 6, 7, 8], 2 / 70),
+        ([1, 2, 3, 4, 6], [5, 7, 8, 9, 10], 4 / 252),
+        ([1, 1, 1, 2], [1, 2, 2, 2], 34 / 70),
+        ([1] * 30, [1] * 30, 1),
+    ],
+)
+def test_the_p_value_is_exact(first, second, p_value):
+    assert samples.mann_whitney(first, second) == samples.mann_whitney(second, first) == p_value
+
+
+def test_the_approximation_for_large_samples_is_near_the_exact_value(monkeypatch):
+    exact = samples.mann_whitney(range(12), range(3, 18))
+    monkeypatch.setattr(samples, "_MAX_EXACT_PAIRS", 0)
+    assert samples.mann_whitney(range(12), range(3, 18)) == pytest.approx(exact, abs=0.005)
+
+
+@pytest.mark.parametrize(
+    ("main", "branch"),
+    [
+        ((850, 1000, 1010), (870, 880, 1020)),
+        ((430, 424, 418, 412, 221, 215), (427, 415, 224, 218, 212, 219)),
+        ((*BASELINE[:4], 100), HALF),
+        ((*BASELINE[:3], 100, 90), HALF),
+        ((*BASELINE[:3], 100), HALF[:4]),
+        (BASELINE, (*HALF[:4], 1200)),
+    ],
+)
+def test_a_loss_that_may_be_noise_passes_with_a_warning(sim, main, branch):
+    save(sim, "main", *main)
+    save(sim, "branch", *branch)
+    output = sim.balsa(GATE)
+    assert "That passes, because" in output
+    assert "exit 1" not in output
+
+
+@pytest.mark.parametrize(
+    ("main", "branch"), [((*BASELINE[:4], 505), HALF), (BASELINE[:3], HALF[:3]), (BASELINE[:1], HALF[:1])]
+)
+def test_a_clear_loss_fails(sim, main, branch):
+    save(sim, "main", *main)
+    save(sim, "branch", *branch)
+    assert "Throughput has regressed" in sim.balsa(GATE)
+
+
+def test_noise_passes(sim):
+    save(sim, "main", 1000, 800, 1200, 900, 1100)
+    save(sim, "branch", 850, 750, 1150, 700, 1050)
+    output = sim.balsa(GATE)
+    assert "0.85 × (noise" in output
+    assert "exit 1" not in output
+
+
+DISTRIBUTIONS = {
+    "normal": lambda rng: rng.gauss(1000, 50),
+    "two modes": lambda rng: rng.gauss(rng.choice((220, 420)), 5),
+    "outliers": lambda rng: rng.gauss(100 if rng.random() < 0.15 else 1000, 10),
+    "ties": lambda rng: rng.randrange(3),
+}
+
+
+@pytest.mark.parametrize("name", DISTRIBUTIONS)
+@pytest.mark.parametrize("comparisons", [500, pytest.param(10_000, marks=pytest.mark.long)])
+def test_identical_distributions_are_rarely_reported_as_different(name, comparisons):
+    rng, draw, different = random.Random(name), DISTRIBUTIONS[name], 0
+    for _ in range(comparisons):
+        repeats = rng.choice((4, 5, 6, 8, 25))
+        first, second = ([draw(rng) for _ in range(repeats)] for _ in range(2))
+        different += samples.p_value(first, second) < samples.ALPHA
+    assert different / comparisons <= 0.06
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda result: result["step"].update(clients=1), lambda result: result.update(settings={"stores": "5"})],
+)
+def test_a_row_that_only_the_baseline_has_fails_the_gate(sim, change):
+    save(sim, "main", *BASELINE)
+    save(sim, "branch", *BASELINE)
+    run = json.loads((sim.directory / "main").read_text())
+    change(run["results"][4])
+    (sim.directory / "main").write_text(json.dumps(run))
+    output = sim.balsa(GATE)
+    assert "branch lacks that measurement" in output
+    assert "exit 1" in output
+
+
+@pytest.mark.parametrize(
+    ("name", "change", "reason"),
+    [
+        ("branch", lambda run: run["results"][2].update(failed=9, errors={"timeout": 9}), "9 × timeout"),
+        ("main", lambda run: run["results"][2].update(failed=9, errors={"timeout": 9}), "9 × timeout"),
+        ("branch", lambda run: run.update(failures=["store-range: timeout."]), "did not end as planned"),
+        ("main", lambda run: [each.update(per_s=0) for each in run["results"]], "has no throughput"),
+        ("branch", lambda run: run.update(interrupted=True), "did not end as planned"),
+    ],
+)
+def test_what_cannot_be_checked_does_not_pass(sim, name, change, reason):
+    save(sim, "main", *BASELINE)
+    save(sim, "branch", *BASELINE)
+    change(run := json.loads((sim.directory / name).read_text()))
+    (sim.directory / name).write_text(json.dumps(run))
+    output = sim.balsa(GATE)
+    assert (reason in output, output.endswith("exit 1\n")) == (True, True), output

@@ -1,0 +1,64 @@
+"""The probe's schedule, and the samples that follow from its answers."""
+
+import asyncio
+import time
+from types import SimpleNamespace
+
+from balsa_store.client import StoreError
+from balsa_tools.dashboard import probe
+from balsa_tools.dashboard.pulse import Gap, Pulse
+
+
+def watched_for(seconds, answer):
+    """Return when the probes were sent, in ticks, and the samples."""
+    sent, samples = [], []
+    board = SimpleNamespace(is_watched=True, record=lambda *given: samples.append(given[2]))
+
+    async def send(_):
+        sent.append(round((time.monotonic() - began_s) / probe.INTERVAL_S))
+        return await answer(len(sent))
+
+    async def main():
+        nonlocal began_s
+        await asyncio.sleep(1 - time.monotonic() % 1 + 0.001)
+        began_s = time.monotonic()
+        board.now_ms = lambda: round((time.monotonic() - began_s) * 1000)
+        asyncio.get_running_loop().call_later(seconds, setattr, board, "is_watched", False)
+        await probe.while_watched(send, board, Pulse())
+
+    began_s = 0.0
+    asyncio.run(main())
+    return sent, samples
+
+
+def test_samples_begin_after_the_warm_up(virtual_time):
+    async def answer(number):
+        await asyncio.sleep(0.001234 * number)
+        return SimpleNamespace(revision=3 * number)
+
+    sent, samples = watched_for(1.27, answer)
+    assert sent == list(range(26))
+    assert samples == [
+        {"at": 1000, "writes": 60.0, "probes": 20.0, "median": 22.21, "slowest": 24.68},
+        {"at": 1250, "writes": 60.0, "probes": 20.0, "median": 28.38, "slowest": 30.85},
+    ]
+
+
+def test_probes_that_hang_slow_the_next_ones_down(virtual_time):
+    async def answer(_):
+        await asyncio.sleep(3)
+        raise StoreError("no leader")
+
+    sent, samples = watched_for(1.12, answer)
+    assert sent == [0, 1, 3, 6, 10, 15, 21]
+    assert samples == [{"at": 1000, "writes": 0, "probes": 0, "median": None, "slowest": None}]
+
+
+def test_the_writes_are_those_since_the_last_sample():
+    pulse = Pulse()
+    pulse.answered(10, 1.111, 2)
+    pulse.answered(20, 2.226, 9)
+    assert pulse.sample(300) == {"at": 300, "writes": 23.3, "probes": 6.7, "median": 1.67, "slowest": 2.23}
+    pulse.answered(300, 1, 10)
+    assert pulse.sample(300)["writes"] == 1000
+    assert [pulse.longest_gap(each, 310) for each in (299, 300)] == [Gap(20, 300), Gap(300, 310)]

@@ -1,0 +1,16 @@
+"""The flags of `balsa test-operator`."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+
+import pytest
+
+from balsa_tools.commands import sweep
+
+
+@pytest.mark.parametrize("flag", ["--retry-timeout", "--patience"])
+def test_the_retry_timeout_has_both_names(flag: str) -> None:
+    parser = ArgumentParser()
+    sweep.arguments(parser)
+    assert parser.parse_args(["--operator=true", "--scenario=true", f"{flag}=3s"]).patience == 3

@@ -1,0 +1,30 @@
+"""When the loss of another writer's change is the operator's fault."""
+
+import pytest
+
+from balsa_tools.sweep.names import Place
+from balsa_tools.sweep.races import MARK, Race
+from balsa_tools.sweep.writes import Target, Write
+
+PLACE = Place(("", "configmaps"), "default", "a")
+COPY, FRESH = {"uid": "u"}, {}
+
+
+@pytest.mark.parametrize(
+    ("verb", "is_conditional", "sent", "is_own", "kept", "how"),
+    [
+        ("update", False, COPY, True, (), "replaces the object"),
+        ("update", False, FRESH, False, (), "replaces the object"),
+        ("update", False, FRESH, True, (), ""),
+        ("patch", False, FRESH, True, ("annotations",), "replaces all finalizers"),
+        ("patch", False, FRESH, False, ("annotations", "finalizers"), ""),
+        ("update", True, COPY, True, (), "the old content"),
+        ("update", True, COPY, True, ("finalizers",), ""),
+        ("update", True, FRESH, True, (), ""),
+    ],
+)
+def test_a_loss(verb, is_conditional, sent, is_own, kept, how):
+    race = Race(PLACE, {"metadata": {}}, is_own)
+    write = Write(Target(verb, PLACE), 200, True, is_conditional)
+    found = race.loss(write, sent, {"metadata": {each: [MARK] for each in kept}})
+    assert (how in found, bool(found)) == (True, bool(how))

@@ -1,0 +1,77 @@
+"""The commands that are typed often wait for nothing but their imports, so the slow ones are kept out."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from balsa_launcher.components import COMPONENTS
+from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
+from balsa_store.member import main as store_main
+from balsa_tools.commands import COMPONENT_NAMES, STORE_PROGRAMS
+
+ROOT = Path(__file__).resolve().parents[2]
+PROGRAM = """
+import atexit, sys
+atexit.register(lambda: print(*sys.modules, file=open(sys.argv[0], "w")))
+del sys.argv[0]
+from balsa_cluster.command import main
+main()
+"""
+NEVER = {
+    "asyncio",
+    "aiohttp",
+    "cryptography",
+    "balsa_store.client",
+    "yaml",
+    "balsa_launcher.settings",
+    "balsa_node.runtime.interface",
+}
+WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "balsa_launcher.components"}
+BY_ARGPARSE = {"dataclasses"} if sys.version_info >= (3, 14) else set()  # for its colours
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("words", "needed", "unwanted"),
+    [
+        ("--help", "argparse", {*WITHOUT_REQUESTS, "dataclasses", "json", "msgspec"} - BY_ARGPARSE),
+        ("env", "balsa_launcher.store_access", WITHOUT_REQUESTS),
+        ("status", "balsa_tools.commands.status", NEVER),
+    ],
+)
+def test_a_frequent_command_does_without_the_slow_imports(tmp_path, words, needed, unwanted):
+    home, listing = Home(tmp_path / "home"), tmp_path / "modules"
+    home.root.mkdir()
+    spec_file.write(home, spec_file.create())
+    environment = {**os.environ, "BALSA_HOME": str(home.root)}
+    subprocess.run([sys.executable, "-c", PROGRAM, listing, words], cwd=ROOT, env=environment, check=True)
+    imported = set(listing.read_text().split())
+    assert needed in imported
+    assert imported & unwanted == set()
+
+
+def test_the_help_names_the_components_that_there_are():
+    assert tuple(COMPONENTS) == COMPONENT_NAMES, (
+        "update COMPONENT_NAMES in tools/balsa_tools/commands/__init__.py"
+    )
+
+
+def test_the_help_names_every_program_of_the_store():
+    programs = {*store_main.COMMANDS, "serve"}
+    assert set(STORE_PROGRAMS) == programs, "update STORE_PROGRAMS in tools/balsa_tools/commands/__init__.py"
+
+
+@pytest.mark.parametrize("has_port", [True, False])
+def test_clients_learn_of_every_member_even_if_its_port_is_not_stored(tmp_path, monkeypatch, has_port):
+    home, spec = Home(tmp_path), spec_file.create()
+    if not has_port:
+        del spec.ports["store-2/client"]
+    spec_file.write(home, spec)
+    monkeypatch.setenv("BALSA_HOME", str(tmp_path))
+    assert len(spec_file.existing(for_clients=True)[1].store_endpoints()) == 3

@@ -1,0 +1,110 @@
+"""Names the workloads of a cluster whose containers cannot start on this machine, each with its remedy.
+
+A pod's status is not enough for that. A container may still run from before an upgrade, a node may not have tried
+to start it yet, and a CronJob may have no pod at the moment. So the pods' specs are compared with what the machine
+has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache, partial
+
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.support.pods import OWN_RUNTIME
+from balsa_launcher import settings
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.state import images
+from balsa_node.agent import not_isolated
+from balsa_node.images.errors import InvalidName
+from balsa_node.images.interface import PullMode
+from balsa_node.images.reference import HOST_IMAGE, normalise
+from balsa_node.images.store import Store, directory
+from balsa_tools.past.history_text import printable
+
+_DOCTOR = "To get namespaces, see `balsa doctor`"
+_PROGRAMS = (
+    f"To run this machine's programs instead, use the image {HOST_IMAGE}, or run `balsa up --pull=off`."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """What this machine has for containers."""
+
+    runs_on_machine: Callable[[str, bool], bool]  # takes an image, and whether the container has a command
+    has_image: Callable[[str], bool]
+    without_namespaces: not_isolated.Machine | None = None
+
+
+def warnings(client: ClusterClient) -> list[str]:
+    """Return a warning for each workload of this machine's nodes that waits, or will wait at its next start."""
+    own = {each: client.api(f"/api/v1/nodes/{each}")[0] for each in client.spec.node_names()}
+    nodes = {name: node for name, node in own.items() if node and _has_own_runtime(node)}
+    if not nodes:
+        return []
+    paths = [f"/api/v1/pods?fieldSelector=spec.nodeName%3D{each}" for each in nodes]
+    pods = [pod for path in paths for pod in _items(client, path)]
+    is_isolated = not any(meta.condition_is_true(each, "PodsNotIsolated") for each in nodes.values())
+    mode = PullMode(settings.by_key()["pull"].get(client.spec))
+    offer = Offer(
+        cache(partial(images.runs_on_machine, client.home, mode)),
+        cache(partial(_is_stored, Store(directory(), client.home.images))),
+        None if is_isolated else not_isolated.this_machine(),
+    )
+    found = describe(pods, _items(client, "/apis/batch/v1/cronjobs"), offer)
+    return ["\n".join(map(printable, each.split("\n"))) for each in found]
+
+
+def describe(pods: Iterable[Object], cron_jobs: Iterable[Object], offer: Offer) -> list[str]:
+    """Return the warnings for these pods and CronJobs. The pods of one workload share a warning. Pure."""
+    unfinished = (
+        each for each in pods if meta.nested(each, "status", "phase") not in ("Succeeded", "Failed")
+    )
+    specs = [(_workload_of(each), each["spec"]) for each in unfinished]
+    for each in cron_jobs:
+        template = meta.nested(each, "spec", "jobTemplate", "spec", "template", "spec")
+        specs.append((f"cronjob/{meta.name_of(each)} in {meta.namespace_of(each)}", template))
+    return sorted({f"{name} {problem}" for name, spec in specs for problem in _problems(spec, offer)})
+
+
+def _problems(spec: Object, offer: Offer) -> Iterator[str]:
+    for container in (*(spec.get("initContainers") or ()), *spec["containers"]):
+        image, machine = container.get("image", ""), offer.without_namespaces
+        if offer.runs_on_machine(image, bool(container.get("command"))):
+            if machine and (why := not_isolated.refusal(spec, container, machine)):
+                yield f"cannot start: {why}.\n    Change the container {container['name']}. {_DOCTOR}."
+        elif machine:
+            yield f"cannot start the image {image}: {not_isolated.WHY}. {_DOCTOR}.\n    {_PROGRAMS}"
+        elif not offer.has_image(image):
+            yield (
+                f"needs the image {image}, which is not on this machine. Its containers wait until the image "
+                f"is pulled, or until you load it with `balsa image load`.\n    {_PROGRAMS}"
+            )
+
+
+def _workload_of(pod: Object) -> str:
+    owners = (each for each in pod["metadata"].get("ownerReferences") or () if each.get("controller"))
+    owner = next(owners, {"kind": "Pod", "name": meta.name_of(pod)})
+    kind, name = owner["kind"].lower(), owner["name"]
+    if kind == "replicaset" and (suffix := (pod["metadata"].get("labels") or {}).get("pod-template-hash")):
+        kind, name = "deployment", name.removesuffix(f"-{suffix}")
+    return f"{kind}/{name} in {meta.namespace_of(pod)}"
+
+
+def _has_own_runtime(node: Object) -> bool:
+    version = meta.nested(node, "status", "nodeInfo", "containerRuntimeVersion", default="")
+    return bool(version.startswith(f"{OWN_RUNTIME}://"))
+
+
+def _is_stored(store: Store, image: str) -> bool:
+    try:
+        return store.name_of(normalise(image)) is not None
+    except InvalidName:
+        return False
+
+
+def _items(client: ClusterClient, path: str) -> list[Object]:
+    return list((client.api(path)[0] or {}).get("items") or ())

@@ -1,0 +1,254 @@
+"""Sums up repeated measurements, and compares any number of runs and of the clusters that a run has varied. Pure.
+
+A row has the measurements of one step on one kind of cluster in one run. Its figures are their medians, and its
+spread is half their range. A rank test says whether two rows differ by more than the noise.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from statistics import median
+from typing import Any
+
+from balsa_tools.bench import pairing, plan, samples
+from balsa_tools.bench.plan import Step
+from balsa_tools.bench.result import PERCENTILES, Outcome, Result
+
+OUTAGE_PERCENTILES = ("p50", "p90", "p99", "max")
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    run: str
+    results: Sequence[Result]
+    baseline: Row | None = None
+    conditions: pairing.Conditions = field(default_factory=dict)
+
+    @property
+    def is_etcd(self) -> bool:
+        """Tell whether the row is of the temporary etcd that `--with-etcd` starts."""
+        return self.settings.get(pairing.STORE) == pairing.ETCD
+
+    @property
+    def step(self) -> Step:
+        return self.results[0].step
+
+    @property
+    def settings(self) -> Mapping[str, str]:
+        return self.results[0].settings
+
+    @property
+    def per_s(self) -> float:
+        return median(each.per_s for each in self.results)
+
+    @property
+    def bounds(self) -> tuple[float, float]:
+        """Return the lowest and the highest throughput."""
+        return min(each.per_s for each in self.results), max(each.per_s for each in self.results)
+
+    @property
+    def spread(self) -> float | None:
+        """Return half the range of the throughput, as a share of its median. One measurement has none."""
+        least, most = self.bounds
+        return (most - least) / 2 / self.per_s if len(self.results) > 1 and self.per_s else None
+
+    @property
+    def failed(self) -> int:
+        return sum(each.failed for each in self.results)
+
+    @property
+    def limited_by(self) -> str:
+        """Return the limit that most measurements had."""
+        return Counter(each.limited_by for each in self.results).most_common(1)[0][0]
+
+    @property
+    def ratio(self) -> float | None:
+        return self.per_s / self.baseline.per_s if self.baseline and self.baseline.per_s else None
+
+    @property
+    def is_noise(self) -> bool | None:
+        """Tell whether the difference from the baseline is within the noise, or return None if that is unknown."""
+        return None if (p_value := self.p_value) is None else p_value >= samples.ALPHA
+
+    @property
+    def p_value(self) -> float | None:
+        if self.baseline is None:
+            return None
+        return samples.p_value(*([each.per_s for each in row.results] for row in (self, self.baseline)))
+
+    @property
+    def outages_s(self) -> list[float]:
+        """List the longest outage of each measurement that had a fault."""
+        return [max(fault.pause_s for fault in each.faults) for each in self.results if each.faults]
+
+    @property
+    def unended_outages(self) -> int:
+        """Count the outages that began during a fault and lasted until their measurement ended."""
+        return sum(
+            math.isclose(fault.pause_from_s + fault.pause_s, each.seconds, abs_tol=0.002)
+            for each in self.results
+            for fault in each.faults
+        )
+
+    def outage_s(self, name: str) -> float | None:
+        return samples.percentile(self.outages_s, PERCENTILES[name])
+
+    def latency_ms(self, name: str) -> float | None:
+        return _median(each.supported_ms(name) for each in self.results)
+
+    def fault_latency_ms(self, name: str) -> float | None:
+        """Return a percentile of the latency during a fault; of several faults, during the worst."""
+        by_result = ([fault.during_latency_ms.get(name) for fault in each.faults] for each in self.results)
+        return _median(max(filter(None, each), default=None) for each in by_result)
+
+    def __str__(self) -> str:
+        return ", ".join(filter(None, (self.run, self.results[0].title)))
+
+
+def rows(runs: Mapping[str, Outcome]) -> list[Row]:
+    """Make the rows of these runs, by their names, with those of one step together.
+
+    A row's baseline is the same measurement in the first run that has it. The rows of a step's first run are
+    compared with each other.
+    """
+    grouped: dict[Step, dict[tuple[str, str], list[Result]]] = {}
+    for name, outcome in runs.items():
+        measured = {each.step for each in outcome.results}
+        for each in outcome.results:
+            key = (name if len(runs) > 1 else "", str(sorted(each.settings.items())))
+            # A file of Balsa 0.7.0 has a YCSB workload with the default key distribution of that release.
+            earlier = plan.with_earlier_distribution(each.step)
+            is_successor = each.step not in grouped and earlier in grouped and earlier not in measured
+            grouped.setdefault(earlier if is_successor else each.step, {}).setdefault(key, []).append(each)
+    found = []
+    for of_step in grouped.values():
+        by_run: dict[str, list[Row]] = {}
+        for (name, _), results in of_step.items():
+            target = (runs[name] if len(runs) > 1 else next(iter(runs.values()))).target
+            row = Row(name, results, conditions=pairing.conditions(target, results[0].settings))
+            by_run.setdefault(name, []).append(row)
+        of_runs = list(by_run.values())
+        for at, own in enumerate(of_runs):
+            baselines = _earlier_baselines(own, of_runs[:at]) if at else _own_baselines(own)
+            found += [replace(row, baseline=baseline) for row, baseline in zip(own, baselines, strict=True)]
+    return found
+
+
+def _own_baselines(own: Sequence[Row]) -> list[Row | None]:
+    """Pair each row of one run with the etcd that had the same settings, or without etcd, with the first row."""
+    if not (of_etcd := [row for row in own if row.is_etcd]):
+        return [None, *(own[0] for _ in own[1:])]
+    as_etcd = {pairing.STORE: pairing.ETCD}
+    return [
+        next(
+            (etcd for etcd in of_etcd if etcd is not row and etcd.settings == {**row.settings, **as_etcd}),
+            None,
+        )
+        for row in own
+    ]
+
+
+def _earlier_baselines(own: Sequence[Row], earlier: Sequence[Sequence[Row]]) -> list[Row | None]:
+    """Pair each row of a run with the row of an earlier run that had the same kind of cluster.
+
+    If nothing matches and the first run has measured only one cluster, the user is comparing different clusters on
+    purpose, so that cluster is the baseline.
+    """
+
+    def find(row: Row) -> Row | None:
+        for candidates in earlier:
+            if (at := pairing.match(row.conditions, [other.conditions for other in candidates])) is not None:
+                return candidates[at]
+        return None
+
+    baselines = [find(row) for row in own]
+    if any(baselines) or len(earlier[0]) > 1:
+        return baselines
+    return [earlier[0][0] for _ in own]
+
+
+def gated(found: Sequence[Row]) -> list[Row]:
+    """Return the rows that a threshold applies to: all with a baseline, but of several runs only those whose
+    baseline is of another. A temporary etcd is only there for reference, so it cannot regress."""
+    compared = (each for each in found if not each.is_etcd)
+    return [each for each in compared if each.baseline and (not each.run or each.baseline.run != each.run)]
+
+
+def regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
+    """Describe each row that has lost more than this share of its baseline's throughput, unless that is noise."""
+    for row in gated(found):
+        if (loss := _loss(row, tolerated)) and not _may_be_noise(row):
+            doubt = (
+                " There are too few repeats to test whether that is noise." if row.is_noise is None else ""
+            )
+            yield f"{row} has {loss}; --max-regression allows {tolerated * 100:g}%.{doubt}"
+
+
+def unconfirmed_regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
+    """Describe each row that has lost more than this share of the throughput, but passes as possible noise."""
+    for row in gated(found):
+        if (loss := _loss(row, tolerated)) and _may_be_noise(row):
+            why = "the rank test finds no difference" if row.is_noise else "the ranges of the repeats overlap"
+            yield f"{row} has {loss}. That passes, because {why}. Use more repeats to be sure."
+
+
+def _loss(row: Row, tolerated: float) -> str:
+    if row.ratio is None or row.ratio >= 1 - tolerated:
+        return ""
+    return f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
+
+
+def _may_be_noise(slower: Row) -> bool:
+    """Ask the rank test. If there are too few repeats for it, tell whether their ranges overlap."""
+    if slower.is_noise is not None:
+        return slower.is_noise
+    return slower.baseline is not None and slower.bounds[1] >= slower.baseline.bounds[0]
+
+
+def document(row: Row) -> dict[str, Any]:
+    """Describe a row for programs. Its keys, without `settings`, are also the columns of the CSV."""
+    return {
+        "run": row.run,
+        "workload": _stable_title(row.step),
+        "settings": dict(row.settings),
+        "clients": row.step.clients,
+        "measurements": len(row.results),
+        "per_s": _rounded(row.per_s),
+        "least_per_s": row.bounds[0],
+        "most_per_s": row.bounds[1],
+        "p50_ms": _rounded(row.latency_ms("p50")),
+        "p99_ms": _rounded(row.latency_ms("p99")),
+        "errors": row.failed,
+        "ratio": _rounded(row.ratio),
+        "is_noise": row.is_noise,
+        "limited_by": row.limited_by,
+        "p_value": row.p_value,
+        "size_bytes": row.step.size_bytes or None,
+        "rate": row.step.rate or None,
+        **{f"fault_{name}_ms": _rounded(row.fault_latency_ms(name)) for name in ("p50", "p99")},
+        **{f"outage_{name}_s": _rounded(row.outage_s(name)) for name in OUTAGE_PERCENTILES},
+        "outages_s": row.outages_s,
+        "store_version": row.results[0].store_version or None,
+        "distribution": row.step.distribution or None,
+    }
+
+
+def _stable_title(step: Step) -> str:
+    """Return the title by which scripts know a step. It names neither the current nor the earlier default
+    distribution of a YCSB workload."""
+    current = replace(step, distribution=plan.step(step.workload).distribution)
+    return (current if plan.with_earlier_distribution(current) == step else step).title
+
+
+def _median(values: Iterable[float | None]) -> float | None:
+    """Return the median, or None if half the values are unknown: those are the slow measurements."""
+    given = list(values)
+    known = [each for each in given if each is not None]
+    return median(known) if 2 * len(known) > len(given) else None
+
+
+def _rounded(value: float | None) -> float | None:
+    return None if value is None else round(value, 3)

@@ -1,0 +1,197 @@
+"""Shows a comparison: as a table for the terminal, as CSV, and as an HTML page with charts. Pure."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from balsa_launcher.wording import counted
+from balsa_tools.bench import comparison, pairing, report, samples
+from balsa_tools.bench.comparison import Row
+from balsa_tools.bench.plan import Step
+from balsa_tools.bench.result import Outcome
+from balsa_tools.bench.text import NONE, milliseconds, operations
+from balsa_tools.report import page as parts
+from balsa_tools.report.chart import Curve, distributions, number
+from balsa_tools.report.markup import Markup, tag
+
+CSV_MARK = re.compile(rb"run,workload,")
+_TEXTS = ("run", "workload", "store", "ratio", "limited by")  # the other columns are numbers
+_LATENCIES = ("p50", "p99")
+_COLOURS = 6
+_FORMULA = ("=", "+", "-", "@", "\t", "\r")  # a spreadsheet would compute a cell that begins so
+
+
+def table(rows: Sequence[Row]) -> list[str]:
+    """Lay out the rows for the terminal. A workload that all share stands above the table."""
+    header, cells = _cells(rows)
+    lines = [[each.upper() for each in header], *cells]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+
+    def pad(at: int, cell: str) -> str:
+        return cell.ljust(widths[at]) if header[at] in _TEXTS else cell.rjust(widths[at])
+
+    laid_out = ["  ".join(pad(at, cell) for at, cell in enumerate(line)).rstrip() for line in lines]
+    return [*([] if "workload" in header else [rows[0].step.title]), *laid_out, *_notes(rows)]
+
+
+def as_csv(rows: Sequence[Row]) -> str:
+    records = []
+    for row in rows:
+        record = comparison.document(row)
+        del record["settings"]
+        record["outages_s"] = " ".join(map(str, row.outages_s))
+        records.append(record | {name: row.settings.get(name, "") for name in _varied(rows)})
+    # The settings follow `limited_by`, where scripts that count columns expect them.
+    names = list(records[0])
+    header = dict.fromkeys([*names[: names.index("limited_by") + 1], *_varied(rows), *names])
+    writer = csv.DictWriter(out := io.StringIO(), list(header), lineterminator="\n")
+    writer.writeheader()
+    writer.writerows({name: _as_text(value) for name, value in each.items()} for each in records)
+    return out.getvalue()
+
+
+def page(rows: Sequence[Row], runs: Sequence[Outcome], verdict: parts.Verdict) -> str:
+    header, cells = _cells(rows)
+    texts = [at for at, name in enumerate(header) if name in _TEXTS]
+    figures = parts.table(
+        [each if re.match(r"p\d", each) else each.capitalize() for each in header], cells, texts
+    )
+    overview = parts.card(
+        "Comparison" if "workload" in header else rows[0].step.title, figures, *map(parts.note, _notes(rows))
+    )
+    commands = parts.card(
+        "The runs" if len(runs) > 1 else "This run", *(tag("pre", each.command) for each in runs)
+    )
+    facts = [*dict.fromkeys(fact for each in runs for fact in (each.target, f"{each.cores} cores"))]
+    charts = [*_outage_chart(rows), *_charts(rows)]
+    return parts.document("bench", runs[-1].began, facts, verdict, overview, *charts, commands)
+
+
+def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
+    columns = {
+        "workload": [each.step.title for each in rows],
+        "run": [each.run for each in rows],
+        **{name: [_setting(each, name) for each in rows] for name in _varied(rows)},
+        "clients": [str(each.step.clients) for each in rows],
+        "per second": [_throughput(each) for each in rows],
+        **{name: [milliseconds(each.latency_ms(name)) for each in rows] for name in _LATENCIES},
+        **_fault_columns(rows),
+        "errors": [f"{each.failed:,}" for each in rows],
+        "ratio": [_ratio(each) for each in rows],
+        "limited by": [each.limited_by or NONE for each in rows],
+    }
+    for name in ("workload", "run", "ratio"):
+        if len(set(columns[name])) == 1:
+            del columns[name]
+    if all(each.outages_s for each in rows):
+        del columns["limited by"]  # it is not measured with a fault
+    if pairing.STORE in columns:
+        columns = {"members" if name == "stores" else name: cells for name, cells in columns.items()}
+    return _headings(list(columns)), [list(each) for each in zip(*columns.values(), strict=True)]
+
+
+def _setting(row: Row, name: str) -> str:
+    value = row.settings.get(name) or row.conditions.get(name, NONE)
+    return f"{value} {row.results[0].store_version}".rstrip() if name == pairing.STORE else value
+
+
+def _headings(names: Sequence[str]) -> list[str]:
+    """Shorten a component's flag, such as store.election-timeout, to its words, unless that is ambiguous."""
+    short = [each.partition(".")[2].replace("-", " ") or each for each in names]
+    return [each if short.count(each) == 1 else name for name, each in zip(names, short, strict=True)]
+
+
+def _fault_columns(rows: Sequence[Row]) -> dict[str, list[str]]:
+    """Return the latency during the faults, and the percentiles of the outages that some row supports."""
+    columns = {}
+    if any(during := [each.fault_latency_ms("p50") for each in rows]):
+        columns["p50 in fault"] = list(map(milliseconds, during))
+    prefix = "outage "
+    for name in comparison.OUTAGE_PERCENTILES:
+        if set(lengths_s := [each.outage_s(name) for each in rows]) != {None}:
+            heading = f"outage {name}" if name in _LATENCIES else prefix + name
+            columns[heading], prefix = [milliseconds(each and each * 1e3) for each in lengths_s], ""
+    return columns
+
+
+def _varied(rows: Sequence[Row]) -> list[str]:
+    return list(dict.fromkeys(name for each in rows for name in each.settings))
+
+
+def _throughput(row: Row) -> str:
+    return number(row.per_s) + ("" if row.spread is None else f" ± {row.spread * 100:2.0f} %")
+
+
+def _ratio(row: Row) -> str:
+    if row.ratio is None:
+        return ""
+    if (p_value := row.p_value) is None:
+        return f"{row.ratio:.2f} ×"
+    chance = "p<0.001" if p_value < 0.001 else f"p={p_value:.3f}"
+    return f"{row.ratio:.2f} × ({'noise, ' if row.is_noise else ''}{chance})"
+
+
+def _notes_on_etcd(rows: Sequence[Row]) -> Iterator[str]:
+    """Say which ratios compare Balsa with the etcd of the same run, and not with another run."""
+    compared = [row for row in rows if row.baseline and row.baseline.is_etcd and row.baseline.run == row.run]
+    for run in dict.fromkeys(row.run for row in compared):
+        titles = dict.fromkeys(row.step.title for row in compared if row.run == run)
+        which = f" of {' and '.join(titles)} in {run}" if run else ""
+        yield f"The ratio{which} is Balsa's throughput divided by etcd's."
+
+
+def _notes(rows: Sequence[Row]) -> Iterator[str]:
+    yield from _notes_on_etcd(rows)
+    if any(each.spread is not None for each in rows):
+        yield "Figures are medians, and ± is half the range of the repeats."
+    if any(each.is_noise for each in rows):
+        yield f"A difference is noise unless the Mann-Whitney U test gives p < {samples.ALPHA}."
+    if any(each.baseline and each.is_noise is None for each in rows):
+        yield f"Too few repeats to tell a difference from noise; use --repeat {samples.ADVISED_REPEATS} or more."
+    for row in rows:
+        yield from (f"{row}, {line}." for line in operations(row.results))
+        if row.run != rows[0].run and not row.baseline and not row.is_etcd:
+            yield f"{row} has no baseline."
+        if count := row.unended_outages:
+            yield f"{row}: the measurement ended during {counted(count, 'outage')}, so the true length is greater."
+
+
+def _as_text(value: object) -> object:
+    return f"'{value}" if isinstance(value, str) and value.startswith(_FORMULA) else value
+
+
+def _outage_chart(rows: Sequence[Row]) -> Iterator[Markup]:
+    """Yield a card with the distribution of each row's outages, if any has some."""
+    drawn = [
+        (
+            f"{row} ({counted(len(found), 'outage')})",
+            f"series-{at % _COLOURS + 1}",
+            [each * 1e3 for each in found],
+        )
+        for at, row in enumerate(rows)
+        if (found := row.outages_s)
+    ]
+    if drawn:
+        yield parts.card(
+            "Outages", distributions("Share of the outages that were over within this time", drawn)
+        )
+
+
+def _charts(rows: Sequence[Row]) -> Iterator[Markup]:
+    """Yield for each workload a card with one curve for each run and kind of cluster."""
+    drawn: dict[Step, dict[str, list[tuple[float, float, str]]]] = {}
+    for row in sorted(rows, key=lambda each: each.step.clients):
+        if p99_ms := row.latency_ms("p99"):
+            name = ", ".join(filter(None, (row.run, row.results[0].varied))) or "this run"
+            points = drawn.setdefault(replace(row.step, clients=0), {}).setdefault(name, [])
+            points.append((row.per_s, p99_ms, counted(row.step.clients, "client")))
+    for step, by_name in drawn.items():
+        unit = next(each.results[0].unit for each in rows if each.step.title == step.title)
+        curves = [
+            Curve(name, f"series-{at % _COLOURS + 1}", by_name[name]) for at, name in enumerate(by_name)
+        ]
+        yield report.latency_over_throughput(step, unit, curves)

@@ -1,0 +1,115 @@
+"""Watches a load's writes. Each write carries the time at which it was due, and each event counts as one
+success."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Sequence
+from time import monotonic
+from typing import Any
+
+from balsa_tools.bench import objects
+from balsa_tools.bench.connection import TIMEOUT, Failed
+from balsa_tools.bench.generator import Load, cancel
+from balsa_tools.bench.tally import MISSING
+
+OPEN_TIMEOUT_S = 30.0
+OPEN_AT_ONCE = 32
+REOPEN_INTERVAL_S = 0.05
+QUIET_S, SETTLE_INTERVAL_S = 5.0, 0.02  # events that have not come after so long a silence are missing
+
+
+class Watcher:
+    """One watch. `position` is where it resumes, in whatever form its protocol needs."""
+
+    def __init__(self, load: Load[Any], index: int, position: Any) -> None:
+        self.index, self.position = index, position
+        self.events = 0
+        self.opened: asyncio.Future[Failed | None] = asyncio.get_running_loop().create_future()
+        self._load = load
+
+    def is_open(self) -> None:
+        if not self.opened.done():
+            self.opened.set_result(None)
+
+    def saw(self, stamped: bytes) -> None:
+        if (sent_s := objects.stamped_s(stamped)) is not None:
+            self.received((sent_s,))
+
+    def received(self, sent_s: Sequence[float]) -> None:
+        """Count the events of one message, whose writes were sent at these times."""
+        self.events += len(sent_s)
+        self._load.tally.succeed_together(sent_s, monotonic())
+
+
+Follow = Callable[[Watcher], Coroutine[Any, Any, None]]
+
+
+class Watchers:
+    """The watchers of a load. `follow` reads one stream until it raises Failed; then the watch is resumed, as an
+    informer does.
+    """
+
+    def __init__(self, load: Load[Any], follow: Follow) -> None:
+        self._load, self._follow = load, follow
+        self._all: list[Watcher] = []
+        self._tasks: list[asyncio.Task[None]] = []
+
+    @property
+    def written(self) -> int:
+        return self._load.written
+
+    @written.setter
+    def written(self, count: int) -> None:
+        self._load.written = count
+
+    async def open(self, count: int, position: Any) -> None:
+        """Open `count` watches, and return when all of them are established. Raises Failed."""
+        await self._open(range(count), position)
+
+    async def open_part(self, total: int, position: Any) -> None:
+        """Open those of `total` watches that fall to this process. Raises Failed."""
+        await self._open(self._load.part.watchers(total), position)
+
+    async def _open(self, indexes: range, position: Any) -> None:
+        for first in range(0, len(indexes), OPEN_AT_ONCE):
+            more = [Watcher(self._load, index, position) for index in indexes[first : first + OPEN_AT_ONCE]]
+            self._all += more
+            self._tasks += [asyncio.create_task(self._keep_following(each)) for each in more]
+            done, pending = await asyncio.wait([each.opened for each in more], timeout=OPEN_TIMEOUT_S)
+            if failure := next(filter(None, (each.result() for each in done)), None):
+                raise failure
+            if pending:
+                raise Failed(TIMEOUT, "a watch did not begin")
+
+    async def settle(self) -> None:
+        """Wait for the watch events that have not arrived yet, count those that never do as failures, and
+        reset the counts for the next measurement."""
+        missing, changed_s = self._missing(), monotonic()
+        while missing and monotonic() - changed_s < QUIET_S:
+            await asyncio.sleep(SETTLE_INTERVAL_S)
+            if self._missing() != missing:
+                missing, changed_s = self._missing(), monotonic()
+        for task in filter(asyncio.Task.done, self._tasks):
+            task.result()
+        if missing:
+            self._load.tally.fail(MISSING, monotonic(), missing)
+        self.written = 0
+        for each in self._all:
+            each.events = 0
+
+    async def close(self) -> None:
+        await cancel(*self._tasks)
+
+    def _missing(self) -> int:
+        return sum(max(0, self.written - each.events) for each in self._all)
+
+    async def _keep_following(self, watcher: Watcher) -> None:
+        while True:
+            try:
+                await self._follow(watcher)
+            except Failed as error:
+                if not watcher.opened.done():
+                    watcher.opened.set_result(error)
+                self._load.tally.fail(f"watch: {error.kind}", monotonic())
+            await asyncio.sleep(REOPEN_INTERVAL_S)

@@ -1,0 +1,279 @@
+"""Declares the workloads, and turns a command line into the steps of a run. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+from enum import StrEnum
+from typing import Any
+
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.wording import counted
+
+STORE, API = "store", "api"
+PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
+POD, CONFIG_MAP = KINDS = ("pod", "configmap")
+LINEARIZABLE, SERIALIZABLE = CONSISTENCIES = ("linearizable", "serializable")
+UNIFORM, ZIPFIAN, LATEST, SCRAMBLED = DISTRIBUTIONS = ("uniform", "zipfian", "latest", "scrambled")
+ALL_MEMBERS, LEADER, FOLLOWERS = MEMBERS = ("all", "leader", "followers")
+_MEMBERS_TITLES = {LEADER: "to the leader", FOLLOWERS: "to followers"}
+MIN_KEY_BYTES = 41  # A key has the run's prefix of up to 33 bytes, and eight digits.
+STORE_MIX, MIX, SCAN_KEYS = "store-mix", "80:15:5", 100
+CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
+VALUE_BYTES = 256
+CLUSTER_LOAD, PODS = "cluster-load", 3000
+CREATE, REST, ROLLOUT, DELETE = PHASES = ("create", "rest", "rollout", "delete")
+TOUR = ("store-put", "store-range", "api-create", "api-get")  # a plain `balsa bench` runs these
+TOUR_SECONDS = 2.5  # for each of its six steps, which with warm-up and cleanup makes about 30 s
+
+
+class Operation(StrEnum):
+    READ = "read"
+    UPDATE = "update"
+    INSERT = "insert"
+    SCAN = "scan"
+    READ_MODIFY_WRITE = "read-modify-write"
+    COMMIT = "commit"
+    CONFLICT = "conflict"
+
+
+YCSB_PERCENTAGES = {
+    "ycsb-a": {Operation.READ: 50, Operation.UPDATE: 50},
+    "ycsb-b": {Operation.READ: 95, Operation.UPDATE: 5},
+    "ycsb-c": {Operation.READ: 100},
+    "ycsb-d": {Operation.READ: 95, Operation.INSERT: 5},
+    "ycsb-e": {Operation.SCAN: 95, Operation.INSERT: 5},
+    "ycsb-f": {Operation.READ: 50, Operation.READ_MODIFY_WRITE: 50},
+}
+_READING = ("store-range", STORE_MIX, "store-cas", *YCSB_PERCENTAGES)
+
+
+class BadUsage(ClusterError):
+    """The arguments are invalid; nothing has been measured."""
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """A kind of load with its options. The first encoding and kind are the defaults. An option that is empty or 0
+    here does not apply.
+    """
+
+    help: str
+    side: str = API
+    encodings: tuple[str, ...] = (PROTOBUF, JSON)
+    kinds: tuple[str, ...] = KINDS
+    has_size: bool = True
+    objects: int = 0
+    watchers: int = 0
+    clients: int = CLIENTS
+    distribution: str = ""
+    value_bytes: int = VALUE_BYTES
+
+
+def _store(text: str, **options: Any) -> Workload:
+    return Workload(text, STORE, (PROTOBUF,), (), **options)
+
+
+def _ycsb(name: str) -> Workload:
+    shares = ", ".join(f"{percent}% {operation}s" for operation, percent in YCSB_PERCENTAGES[name].items())
+    distribution = LATEST if name == "ycsb-d" else SCRAMBLED
+    keys = "scrambled Zipfian" if distribution == SCRAMBLED else distribution
+    return _store(f"{shares}; {keys} keys", objects=1000, distribution=distribution, value_bytes=1000)
+
+
+WORKLOADS = {
+    "store-put": Workload("write a key", STORE, kinds=(), objects=10_000),
+    "store-range": Workload("read a key", STORE, kinds=(), objects=1000),
+    STORE_MIX: _store(
+        f"read a key, write a key or scan {SCAN_KEYS} keys, at random", objects=10_000, distribution=UNIFORM
+    ),
+    "store-txn": _store("write a key in a transaction that never conflicts; see store-cas", objects=1000),
+    "store-cas": _store(
+        "read a key, then write it unless it has changed; counts conflicts", objects=100, distribution=UNIFORM
+    ),
+    "store-watch": _store("write keys that are watched; counts events", objects=1000, watchers=10, clients=1),
+    "store-lease": _store("grant a lease, attach a key, keep it alive, revoke it"),
+    "store-renew": _store("renew leases, on one stream for each client", objects=1000, has_size=False),
+    **{name: _ycsb(name) for name in YCSB_PERCENTAGES},
+    "api-create": Workload("create a pod of 3 KiB, which is never scheduled"),
+    "api-get": Workload("read a pod", encodings=ENCODINGS, objects=50),
+    "api-list": Workload(
+        "list 1,000 pods; the first list is timed separately", API, ENCODINGS, objects=1000, clients=1
+    ),
+    "api-patch": Workload("change an annotation of a pod, by a strategic merge patch", objects=50),
+    "api-apply": Workload("change a paused Deployment, by server-side apply", kinds=(), objects=50),
+    "api-watch": Workload("create pods that are watched; counts events", watchers=10, clients=1),
+    "scheduling": Workload("create a pod and wait until it has a node; it never runs", API, (), (), False),
+    "pod-start": Workload("create a pod and wait until it runs", API, (), (), False, clients=1),
+    CLUSTER_LOAD: Workload(
+        "create, roll out and delete Deployments with 3,000 pods on simulated nodes",
+        API,
+        (),
+        (),
+        False,
+        clients=4,
+    ),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """The parameters of one measurement; results of equal steps can be compared. A `size_bytes` of 0 means an
+    object's natural size.
+    """
+
+    workload: str
+    clients: int
+    encoding: str = ""
+    kind: str = ""
+    size_bytes: int = 0
+    objects: int = 0
+    watchers: int = 0
+    rate: float = 0.0
+    phase: str = ""  # the phase of cluster-load, such as `pods`
+    pods: int = 0
+    consistency: str = LINEARIZABLE
+    mix: str = ""  # the weights of store-mix, as READS:WRITES:SCANS
+    distribution: str = ""  # of the keys, if they are drawn at random
+    members: str = ALL_MEMBERS
+    key_bytes: int = 0  # With 0, keys are not padded.
+    connections: int = 0  # With 0, each client has its own.
+
+    @property
+    def title(self) -> str:
+        """Return the title of a benchmark step: its workload and its notable options, without the number of
+        clients."""
+        usual = step(self.workload)
+        is_store = WORKLOADS[self.workload].side == STORE
+        words = (
+            self.workload,
+            self.phase,
+            self.mix,
+            self.distribution if self.mix or self.distribution != usual.distribution else "",
+            self.consistency if self.consistency != usual.consistency else "",
+            counted(self.pods, "pod") if self.pods else "",
+            self.kind if self.kind != usual.kind else "",
+            self.encoding if not is_store or self.encoding != usual.encoding else "",
+            f"{self.size_bytes:,} B" if self.size_bytes != usual.size_bytes else "",
+            f"keys of {self.key_bytes:,} B" if self.key_bytes else "",
+            counted(self.objects, "object") if self.objects != usual.objects else "",
+            counted(self.watchers, "watcher") if self.watchers else "",
+            f"at {self.rate:g}/s" if self.rate else "",
+            counted(self.connections, "connection") if self.connections else "",
+            _MEMBERS_TITLES.get(self.members, ""),
+        )
+        return ", ".join(filter(None, words))
+
+    def __str__(self) -> str:
+        return f"{self.title}, {self.clients} client{'' if self.clients == 1 else 's'}"
+
+
+def step(name: str) -> Step:
+    """Return the parameters for measuring the named benchmark workload with all its defaults."""
+    it = WORKLOADS[name]
+    encoding, kind = (next(iter(each), "") for each in (it.encodings, it.kinds))
+    size_bytes = it.value_bytes if it.side == STORE and it.has_size else 0
+    usual = Step(name, it.clients, encoding, kind, size_bytes, it.objects, it.watchers)
+    return replace(usual, mix=MIX if name == STORE_MIX else "", distribution=it.distribution)
+
+
+@dataclass(frozen=True, slots=True)
+class Choices:
+    """The options of a command line; empty or 0 where it has none."""
+
+    clients: Sequence[int] = ()
+    encoding: Sequence[str] = ()
+    kind: Sequence[str] = ()
+    size: int | Sequence[int] = 0
+    objects: int = 0
+    watchers: Sequence[int] = ()
+    rate: float | Sequence[float] = 0.0
+    pods: int = 0
+    consistency: Sequence[str] = ()
+    mix: Sequence[str] = ()
+    distribution: Sequence[str] = ()
+    members: Sequence[str] = ()
+    key_size: Sequence[int] = ()
+    connections: Sequence[int] = ()
+
+
+def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE, API)) -> list[Step]:
+    """Make a step for each combination of workload and options. `sides` says whether the target has a store, an API
+    or both. Raises BadUsage.
+    """
+    for name in names:
+        _check(name, sides)
+    chosen = names or [name for name in TOUR if WORKLOADS[name].side in sides]
+    found = [each for name in chosen for each in _combinations(name, choices, is_tour=not names)]
+    used = {
+        "encoding": any(each.encoding for each in found),
+        "kind": any(each.kind for each in found),
+        "size": any(each.size_bytes for each in found),
+        "objects": any(each.objects for each in found),
+        "watchers": any(each.watchers for each in found),
+        "rate": any(each.rate for each in found),
+        "pods": any(each.pods for each in found),
+        "consistency": any(each in _READING for each in chosen),
+        "mix": STORE_MIX in chosen,
+        "distribution": any(planned.distribution for planned in found),
+        "members": any(WORKLOADS[name].side == STORE for name in chosen),
+        "key_size": any(planned.key_bytes for planned in found),
+        "connections": any(planned.connections for planned in found),
+    }
+    for option, is_used in used.items():
+        if getattr(choices, option) and not is_used:
+            raise BadUsage(f"--{option.replace('_', '-')} does not apply to {', '.join(chosen)}")
+    for planned in found:
+        if planned.connections and planned.encoding == JSON:
+            raise BadUsage("--connections needs gRPC, so it cannot be combined with --encoding json")
+        if planned.connections > planned.clients:
+            raise BadUsage(f"{planned}: --connections cannot be more than --clients")
+    return found
+
+
+def with_earlier_distribution(planned: Step) -> Step:
+    """Return a YCSB step with the key distribution that was its default until Balsa 0.7.0."""
+    is_changed = planned.workload in YCSB_PERCENTAGES and planned.distribution == SCRAMBLED
+    return replace(planned, distribution=ZIPFIAN) if is_changed else planned
+
+
+def _check(name: str, sides: Sequence[str]) -> None:
+    if name not in WORKLOADS:
+        close = "".join(f" Did you mean {each}?" for each in get_close_matches(name, WORKLOADS, 1))
+        raise BadUsage(f"there is no workload {name!r}; `balsa bench --list` shows them.{close}")
+    if (side := WORKLOADS[name].side) not in sides:
+        given, needed = ("--kubeconfig", "--endpoints")[:: 1 if side == STORE else -1]
+        raise BadUsage(f"{name} cannot measure what {given} names; it needs {needed}, or neither flag")
+
+
+def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
+    it, usual = WORKLOADS[name], step(name)
+    if name == CLUSTER_LOAD:
+        return [
+            replace(usual, clients=clients, phase=phase, pods=choices.pods or PODS)
+            for clients, phase in itertools.product(choices.clients or [it.clients], PHASES)
+        ]
+    encodings = choices.encoding or ((PROTOBUF, JSON) if is_tour and it.side == API else [usual.encoding])
+    if it.encodings and (others := set(encodings) - set(it.encodings)):
+        raise BadUsage(f"{name} has no encoding {min(others)}; it has {', '.join(it.encodings)}")
+    options: dict[str, Any] = {  # by the fields of a step; false where one does not apply or was not chosen
+        "mix": usual.mix and choices.mix,
+        "distribution": usual.distribution and choices.distribution,
+        "consistency": name in _READING and choices.consistency,
+        "objects": it.objects and choices.objects,
+        "size_bytes": it.has_size and choices.size,
+        "key_bytes": usual.size_bytes and choices.key_size,
+        "members": it.side == STORE and choices.members,
+        "connections": it.side == STORE and choices.connections,
+        "rate": choices.rate,
+        "kind": it.kinds and choices.kind,
+        "encoding": it.encodings and encodings,
+        "watchers": it.watchers and choices.watchers,
+        "clients": choices.clients,
+    }
+    lists = {field: each if isinstance(each, Sequence) else [each] for field, each in options.items() if each}
+    return [
+        replace(usual, **dict(zip(lists, each, strict=True))) for each in itertools.product(*lists.values())
+    ]

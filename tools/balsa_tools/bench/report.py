@@ -1,0 +1,236 @@
+"""The HTML report of a run: a card with the figures and charts of each measurement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from balsa_launcher.wording import counted
+from balsa_tools.bench import text, verdict
+from balsa_tools.bench.plan import Step
+from balsa_tools.bench.result import PERCENTILES, Outcome, Result
+from balsa_tools.bench.samples import supports
+from balsa_tools.report import page as parts
+from balsa_tools.report.chart import (
+    AREA,
+    BARS,
+    Band,
+    Curve,
+    Series,
+    TimeAxis,
+    curves,
+    duration,
+    duration_tick,
+    number,
+)
+from balsa_tools.report.markup import Markup, tag
+
+LOG_RANGE = 30  # latencies that differ by more than this factor get a logarithmic scale
+
+
+def page(outcome: Outcome, baseline: Outcome | None = None) -> str:
+    cards = [_overview(outcome, baseline)] if len(outcome.results) > 1 else []
+    cards += _curves(outcome, baseline)
+    for at, result in enumerate(outcome.results, 1):
+        other = baseline.result_of(result.step) if baseline else None
+        cards.append(parts.card(str(result.step), *_measurement(result, other), id=f"step-{at}"))
+    notes = [
+        *outcome.remarks,
+        *([f"The baseline is {baseline.target}: {baseline.command}"] if baseline else []),
+    ]
+    cards.append(parts.card("This run", tag("pre", outcome.command), tag("div", *map(parts.note, notes))))
+    return parts.document(
+        "bench", outcome.began, [outcome.target, f"{outcome.cores} cores"], verdict.of(outcome), *cards
+    )
+
+
+def _overview(outcome: Outcome, baseline: Outcome | None) -> Markup:
+    header = ["Workload", "Clients", "Per second", "p50", "p99", "Errors"]
+    rows = (
+        [
+            tag("a", each.step.title, href=f"#step-{at}"),
+            *(each.step.clients, number(each.per_s), text.latency(each, "p50"), text.latency(each, "p99")),
+            f"{each.failed:,}",
+            *(text.compared(each) if baseline else ()),
+        ]
+        for at, each in enumerate(outcome.results, 1)
+    )
+    return parts.card(
+        "Overview", parts.table([*header, "Baseline", "Ratio", "p99 ratio"] if baseline else header, rows)
+    )
+
+
+def _curves(outcome: Outcome, baseline: Outcome | None) -> Iterator[Markup]:
+    """Yield an HTML card that charts latency against throughput for each workload that was measured with
+    several numbers of clients."""
+    alike: dict[Step, list[Result]] = {}
+    for each in sorted(outcome.results, key=lambda each: each.step.clients):
+        if each.succeeded and each.supported_ms("p99"):
+            alike.setdefault(replace(each.step, clients=0), []).append(each)
+    for step, results in alike.items():
+        if len(results) < 2:
+            continue
+        others = list(filter(None, (baseline.result_of(each.step) for each in results))) if baseline else []
+        others = [each for each in others if each.supported_ms("p99")]
+        drawn = [_curve("this run", "series-1", results)]
+        drawn += [_curve("baseline", "baseline", others)] if others else []
+        yield latency_over_throughput(step, results[0].unit, drawn)
+
+
+def latency_over_throughput(step: Step, unit: str, drawn: Sequence[Curve]) -> Markup:
+    """Render the card with the chart of a workload's p99 against its throughput."""
+    is_log = _needs_log([p99_ms for each in drawn for _, p99_ms, _ in each.points])
+    title = f"p99{', logarithmic,' if is_log else ''} against {unit} per second"
+    return parts.card(f"{step.title}: throughput and latency", curves(title, drawn, is_log))
+
+
+def _curve(name: str, colour: str, results: Sequence[Result]) -> Curve:
+    points = [(each.per_s, each.latency_ms["p99"], counted(each.step.clients, "client")) for each in results]
+    return Curve(name, colour, points)
+
+
+def _needs_log(latencies_ms: Sequence[float]) -> bool:
+    return max(latencies_ms) > LOG_RANGE * min(latencies_ms)
+
+
+def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
+    yield _figures(result, other)
+    if result.limited_by:
+        yield parts.note(f"Limited by {result.limited_by}.")
+    if result.ready_s is not None:
+        yield parts.note(f"{text.readiness(result).capitalize()}.")
+    if result.series:
+        yield _charts(result, other)
+    compared = {"This run": result, **({"Baseline": other} if other else {})}
+    rows = ([name, *(text.latency(each, one) for one in PERCENTILES)] for name, each in compared.items())
+    yield parts.table(["Latency", *PERCENTILES], rows)
+    if result.operations:
+        yield _operations(result)
+    if result.faults:
+        yield _faults(result)
+    if result.objectives:
+        objectives = (
+            (
+                each.name.capitalize(),
+                text.p99(each),
+                duration(each.limit_ms),
+                "met" if each.is_met else "missed",
+            )
+            for each in result.objectives
+        )
+        yield parts.table(["Kubernetes' objective", "p99", "Limit", "Verdict"], objectives)
+    if result.processes:
+        used = (
+            (each.name, f"{each.cpu_s:.1f} s", text.mebibytes(each.memory_bytes)) for each in result.processes
+        )
+        yield parts.table(["Process", "CPU time", "Memory (PSS)"], used)
+    if result.errors:
+        yield parts.table(["Error", "Count"], ((kind, f"{count:,}") for kind, count in result.errors.items()))
+
+
+def _figures(result: Result, other: Result | None) -> Markup:
+    def latency(name: str, meaning: str) -> tuple[str, str, str]:
+        below = meaning if result.supported_ms(name) else "too few requests"
+        return (
+            f"{'Write' if result.objectives else 'Latency'} {name}",
+            text.latency(result, name),
+            f"baseline {text.latency(other, name)}" if other else below,
+        )
+
+    counted = f"{result.succeeded:,} in {result.seconds:.3g} s"
+    if result.compared:
+        counted = f"{result.compared.ratio:.2f} × baseline"
+    items = [
+        (f"{result.unit.capitalize()}/s", number(result.per_s), counted),
+        latency("p50", "half were quicker"),
+        latency("p99", "1 in 100 was slower"),
+    ]
+    if result.first_ms is not None:
+        items.append(("First list", duration(result.first_ms), "before the warm-up"))
+    if result.faults:
+        items.append(
+            (
+                "Longest pause",
+                duration(max(each.pause_s for each in result.faults) * 1e3),
+                "without a success",
+            )
+        )
+    share = f"{result.failed / (result.failed + result.succeeded):.2%} of all" if result.failed else "none"
+    processes = len(result.generator_cpu_shares)
+    busiest = f", in the busiest of {processes} processes" if processes > 1 else ""
+    items += [
+        ("Errors", f"{result.failed:,}", share),
+        ("Generator", f"{result.generator_cpu_share:.0%}", f"of one core{busiest}"),
+    ]
+    return parts.figures(*items)
+
+
+def _charts(result: Result, other: Result | None) -> Markup:
+    axis, points = TimeAxis(result.seconds), result.series
+    throughput = [
+        Series("succeeded", "series-1", [(each.from_s, each.to_s, each.per_s) for each in points], AREA),
+        Series(
+            "failed",
+            "failed",
+            [(each.from_s, each.to_s, n) for each in points if (n := each.failed_per_s)],
+            BARS,
+        ),
+        Series("baseline", "baseline", [(0, result.seconds, other.per_s)] if other else []),
+    ]
+    is_dense = all(
+        supports(round(each.per_s * (each.to_s - each.from_s)), 99) for each in points if each.p99_ms
+    )
+    slowest = "p99" if is_dense else "p99, or the maximum where a point has under 100 requests"
+    latencies = [
+        Series("p50", "series-2", [(each.from_s, each.to_s, each.p50_ms) for each in points]),
+        Series(slowest, "series-3", [(each.from_s, each.to_s, each.p99_ms) for each in points]),
+    ]
+    is_log = _needs_log([value for each in latencies for _, _, value in each.points if value] or [1.0])
+    shades = [Band("shade", each.from_s, each.to_s, each.fault) for each in result.faults]
+    shades += [Band("election", each.at_s, each.at_s, str(each)) for each in result.elections]
+    elections = [Band("election", each.at_s, each.at_s, str(each), each.leader) for each in result.elections]
+    pauses = [
+        Band("outage", each.pause_from_s, each.pause_from_s + each.pause_s, duration(each.pause_s * 1e3))
+        for each in result.faults
+    ]
+    lanes = (
+        axis.lane("fault", [axis.band(Band("fault", each.from_s, each.to_s, each.fault, each.fault))])
+        for each in result.faults
+    )
+    return tag(
+        "div",
+        *lanes,
+        *([axis.lane("stalled", map(axis.band, pauses))] if pauses else []),
+        *([axis.lane("elected", map(axis.band, elections))] if elections else []),
+        axis.chart(f"{result.unit.capitalize()} per second", throughput, shades),
+        axis.labels(),
+        axis.chart("Latency, logarithmic" if is_log else "Latency", latencies, shades, duration_tick, is_log),
+        axis.labels(),
+        class_="charts",
+    )
+
+
+def _operations(result: Result) -> Markup:
+    rows = (
+        [
+            name,
+            f"{figures.count:,}",
+            number(figures.per_s),
+            *map(text.milliseconds, map(figures.latency_ms.get, PERCENTILES)),
+        ]
+        for name, figures in result.operations.items()
+    )
+    return parts.table(["Operation", "Count", "Per second", *PERCENTILES], rows)
+
+
+def _faults(result: Result) -> Markup:
+    rows = (
+        (
+            *(each.fault, f"{each.from_s:.1f} s", f"{each.to_s:.1f} s", duration(each.pause_s * 1e3)),
+            *map(text.rate, (each.before_per_s, each.during_per_s, each.after_per_s)),
+            *(text.milliseconds(each.during_latency_ms.get(name)) for name in ("p50", "p99")),
+        )
+        for each in result.faults
+    )
+    header = ["Fault", "From", "To", "Longest pause", "Per second before", "During", "After"]
+    return parts.table([*header, "p50 during", "p99 during"], rows)

@@ -1,0 +1,337 @@
+"""The results of a run. `-o json` and `--save` write them, and `--compare` reads them. Pure."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
+
+import msgspec
+
+from balsa_tools.bench import pairing
+from balsa_tools.bench.generator import Measured
+from balsa_tools.bench.histogram import Histogram
+from balsa_tools.bench.plan import ALL_MEMBERS, SCRAMBLED, SERIALIZABLE, WORKLOADS, BadUsage, Step
+from balsa_tools.bench.samples import supports
+from balsa_tools.bench.tally import Tally
+from balsa_tools.chaos.elections import Election
+from balsa_tools.chaos.outcome import InjectedFault
+
+FORMAT = 1
+_FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for others
+_FORMAT_WITH_CLIENT_OPTIONS = 3  # Its steps may choose members, connections and the size of keys.
+_FORMAT_WITH_ETCD = 4  # It may have results of `--with-etcd`, and steps with the scrambled distribution.
+BUSY_LOAD = 1.5  # the load average per core at which a machine counts as busy
+FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
+PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
+POINT_SAMPLES = 25  # slices are merged until a point has this many samples
+LEAST_POINTS = 20  # merging stops before fewer than this many points remain
+
+
+class Point(msgspec.Struct):
+    """A stretch of a measurement. It has no latencies if nothing succeeded in it."""
+
+    from_s: float
+    to_s: float
+    per_s: float
+    failed_per_s: float
+    p50_ms: float | None
+    p99_ms: float | None
+
+
+class Impact(msgspec.Struct):
+    """What one fault did. `pause_s`: the longest time without a success that began while it lasted;
+    `later_pause_s`: a longer one before the next fault, which may have another cause.
+    A throughput is None if the measurement has no time for it."""
+
+    fault: str
+    from_s: float
+    to_s: float
+    pause_from_s: float
+    pause_s: float
+    before_per_s: float | None
+    during_per_s: float | None
+    after_per_s: float | None
+    later_pause_from_s: float = 0.0
+    later_pause_s: float = 0.0
+    during_latency_ms: dict[str, float] = {}  # the percentiles that the answers during the fault support
+
+
+class Comparison(msgspec.Struct):
+    """A result beside the baseline's. The ratios are this run's figure divided by the baseline's."""
+
+    baseline_per_s: float
+    ratio: float
+    p99_ratio: float | None
+    differences: list[str] = []  # how the conditions of the two measurements differ
+
+
+class Objective(msgspec.Struct):
+    """The p99 of something, beside the most that Kubernetes' published objective allows."""
+
+    name: str
+    p99_ms: float
+    limit_ms: float
+    is_maximum: bool = False  # there were too few samples for a p99, so the slowest stands in
+
+    @property
+    def is_met(self) -> bool:
+        return self.p99_ms <= self.limit_ms
+
+
+class Usage(msgspec.Struct):
+    """A process of the cluster: its CPU time during a measurement, and its memory (PSS) at the end."""
+
+    name: str
+    cpu_s: float
+    memory_bytes: int
+    restarted: bool = False
+
+
+class OperationResult(msgspec.Struct):
+    """The figures of one kind of operation. `latency_ms` has the percentiles that its samples support."""
+
+    count: int
+    per_s: float
+    latency_ms: dict[str, float]
+
+
+class Result(msgspec.Struct, kw_only=True):
+    step: Step
+    unit: str
+    seconds: float
+    succeeded: int
+    per_s: float
+    latency_ms: dict[str, float]  # by the names of PERCENTILES; empty if nothing succeeded
+    first_ms: float | None = None
+    failed: int
+    errors: dict[str, int]
+    unsent: int
+    generator_cpu_share: float
+    generator_busy_share: float
+    compared: Comparison | None = None
+    faults: list[Impact] = []
+    series: list[Point] = []
+    objectives: list[Objective] = []
+    processes: list[Usage] = []
+    elections: list[Election] = []
+    # In cluster-load, `seconds` count until the last Event, unless `late_events` is None.
+    ready_s: float | None = None
+    late_events: int | None = None  # the writes to Events after `ready_s`
+    cpu_s: float | None = None  # of all `processes`
+    limited_by: str = ""
+    settings: dict[str, str] = {}  # those that `--vary` gave its cluster
+    samples: int | None = None  # the number of latencies; earlier releases did not save it
+    # These are the shares of a core that each process of the generator, and of one's own cluster, has used.
+    generator_cpu_shares: list[float] = []
+    cluster_cpu_shares: dict[str, float] = {}
+    operations: dict[str, OperationResult] = {}
+    clients_by_role: dict[str, int] = {}
+    store_version: str = ""  # With `--with-etcd`, this is the version of the store that `settings` names.
+
+    def supported_ms(self, name: str) -> float | None:
+        """Return a percentile of the latency, or None if there were too few requests for it."""
+        count = max(self.succeeded, 1) if self.samples is None else self.samples
+        return self.latency_ms.get(name) if supports(count, PERCENTILES[name]) else None
+
+    @property
+    def varied(self) -> str:
+        return varied(self.settings)
+
+    @property
+    def title(self) -> str:
+        return ", ".join(filter(None, (self.varied, str(self.step))))
+
+
+class Outcome(msgspec.Struct, kw_only=True):
+    """A whole run. `failures`: what went wrong beside requests. `remarks`: what else the user should know."""
+
+    balsa_bench: int = FORMAT
+    command: str
+    target: str
+    began: float  # in seconds since the epoch
+    cores: int
+    load_average: float  # of the generator's machine, when the run began
+    results: list[Result] = []
+    failures: list[str] = []
+    remarks: list[str] = []
+    interrupted: bool = False
+
+    @property
+    def was_busy(self) -> bool:
+        return self.load_average > BUSY_LOAD * self.cores
+
+    def result_of(self, step: Step) -> Result | None:
+        return next((each for each in self.results if each.step == step and each.succeeded), None)
+
+
+def format_of(steps: Sequence[Step], with_etcd: bool = False) -> int:
+    """Return the oldest format that can hold the results of these steps."""
+    if with_etcd or any(step.distribution == SCRAMBLED for step in steps):
+        return _FORMAT_WITH_ETCD
+    if any(step.members != ALL_MEMBERS or step.key_bytes or step.connections for step in steps):
+        return _FORMAT_WITH_CLIENT_OPTIONS
+    has_options = any(each.mix or each.consistency == SERIALIZABLE for each in steps)
+    return _FORMAT_WITH_READ_OPTIONS if has_options else FORMAT
+
+
+def varied(settings: Mapping[str, str]) -> str:
+    """Name a cluster by the settings that `--vary` gave it."""
+    return " ".join(f"{name}={value}" for name, value in settings.items())
+
+
+def of(
+    step: Step,
+    unit: str,
+    measured: Measured,
+    first_s: float | None = None,
+    blows: Sequence[InjectedFault] = (),
+) -> Result:
+    tally = measured.tally
+    succeeded = tally.succeeded
+    return Result(
+        step=step,
+        unit=unit,
+        seconds=round(tally.seconds, 3),
+        succeeded=succeeded,
+        per_s=round(succeeded / tally.seconds, 2) if tally.seconds else 0.0,
+        latency_ms=percentiles_ms(Histogram(each.latencies for each in tally.slices)),
+        samples=sum(len(each.latencies) for each in tally.slices),
+        first_ms=None if first_s is None else round(first_s * 1e3, 3),
+        failed=tally.errors.total(),
+        errors=dict(tally.errors.most_common()),
+        unsent=measured.unsent,
+        generator_cpu_share=round(measured.cpu_share, 2),
+        generator_busy_share=round(measured.busy_share, 2),
+        generator_cpu_shares=[
+            round(share, 3) for share in measured.worker_cpu_shares or [measured.cpu_share]
+        ],
+        operations=_operations(tally) if tally.seconds else {},
+        faults=list(_impacts(tally, blows)),
+        series=list(_points(tally, succeeded)),
+    )
+
+
+def compare(ours: Result, baseline: Outcome, target: str = "") -> Comparison | None:
+    """Compare a measurement's throughput and p99 latency with those of the same step in a baseline run.
+    Return None if the baseline has no usable result for that step. `target` names what was measured."""
+    theirs = baseline.result_of(ours.step)
+    if theirs is None or not theirs.per_s:
+        return None
+    our_p99, their_p99 = ours.supported_ms("p99"), theirs.supported_ms("p99")
+    p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 else None
+    clusters = pairing.conditions(target, ours.settings), pairing.conditions(baseline.target, theirs.settings)
+    return Comparison(
+        theirs.per_s,
+        round(ours.per_s / theirs.per_s, 3),
+        p99_ratio,
+        [*_differences(ours, theirs, baseline), *pairing.differences(*clusters)],
+    )
+
+
+def _differences(ours: Result, theirs: Result, baseline: Outcome) -> Iterator[str]:
+    own, others = ([each.fault.partition(" ")[0] for each in one.faults] for one in (ours, theirs))
+    if own != others:
+        then, now = ("; ".join(each.fault for each in one.faults) or "no fault" for one in (theirs, ours))
+        yield f"the baseline had {then}, and this run {now}"
+    elif theirs.failed and not theirs.faults:
+        yield f"{theirs.failed:,} requests of the baseline failed"
+    if (ours.late_events is None) != (theirs.late_events is None):
+        which = "this run" if ours.late_events is None else "the baseline"
+        yield f"{which} counted only until the pods were ready, and not until the last event"
+    if baseline.interrupted:
+        yield "the baseline was interrupted"
+    elif baseline.failures:
+        yield "the baseline did not end as planned"
+    if baseline.was_busy:
+        yield f"the baseline's machine was busy, with a load of {baseline.load_average:.1f}"
+
+
+def percentiles_ms(latencies: Histogram) -> dict[str, float]:
+    if not latencies:
+        return {}
+    found_s = {name: latencies.percentile_s(percent) for name, percent in PERCENTILES.items()}
+    return {name: round(each * 1e3, 3) for name, each in (found_s | {"max": latencies.max_s}).items()}
+
+
+def _supported_ms(latencies: Histogram) -> dict[str, float]:
+    found = percentiles_ms(latencies)
+    return {name: ms for name, ms in found.items() if supports(len(latencies), PERCENTILES[name])}
+
+
+def _operations(tally: Tally) -> dict[str, OperationResult]:
+    return {
+        str(name): OperationResult(
+            counts.succeeded, round(counts.succeeded / tally.seconds, 2), _supported_ms(counts.latencies)
+        )
+        for name, counts in sorted(tally.operations.items())
+    }
+
+
+def _points(tally: Tally, succeeded: int) -> Iterator[Point]:
+    count = len(tally.slices)
+    joined = max(1, min(math.ceil(POINT_SAMPLES * count / max(succeeded, 1)), count // LEAST_POINTS))
+    for first in range(0, count if tally.seconds else 0, joined):
+        slices = tally.slices[first : first + joined]
+        from_s, to_s = first * tally.slice_s, min((first + len(slices)) * tally.slice_s, tally.seconds)
+        latency_ms = percentiles_ms(Histogram(each.latencies for each in slices))
+        yield Point(
+            round(from_s, 3),
+            round(to_s, 3),
+            round(sum(each.succeeded for each in slices) / (to_s - from_s), 2),
+            round(sum(each.failed for each in slices) / (to_s - from_s), 2),
+            latency_ms.get("p50"),
+            latency_ms.get("p99"),
+        )
+
+
+def _impacts(tally: Tally, faults: Sequence[InjectedFault]) -> Iterator[Impact]:
+    healthy_from_s = 0.0
+    for fault, following in pairwise([*faults, None]):
+        if fault is None or fault.from_s >= tally.seconds:
+            return
+        to_s, next_s = min(fault.to_s, tally.seconds), following.from_s if following else tally.seconds
+        rates = (tally.per_s(*each) for each in pairwise((healthy_from_s, fault.from_s, to_s, next_s)))
+        ends_s = to_s if to_s > fault.from_s else next_s  # a killed pod has no duration
+        pause_from_s, pause_to_s = tally.longest_pause(fault.from_s, next_s, ends_s)
+        later_from_s, later_to_s = tally.longest_pause(fault.from_s, next_s)
+        later = (
+            (round(later_from_s, 3), round(later_to_s - later_from_s, 3))
+            if later_from_s >= ends_s
+            else (0.0, 0.0)
+        )
+        before, during, after = (None if each is None else round(each, 2) for each in rates)
+        yield Impact(
+            f"{fault.fault} {', '.join(fault.struck)}{' (the leader)' if fault.leader else ''}",
+            round(fault.from_s, 3),
+            round(to_s, 3),
+            round(pause_from_s, 3),
+            round(pause_to_s - pause_from_s, 3),
+            before,
+            during,
+            after,
+            *later,
+            _supported_ms(tally.latencies(fault.from_s, to_s)),
+        )
+        healthy_from_s = to_s
+
+
+def encode(outcome: Outcome) -> bytes:
+    return msgspec.json.format(msgspec.json.encode(outcome)) + b"\n"
+
+
+def decode(data: bytes, name: str) -> Outcome:
+    """Decode the JSON file that `balsa bench --save` has written, in UTF-8, UTF-16 or UTF-32. Raises
+    BadUsage."""
+    try:
+        document = json.loads(data)
+        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_ETCD + 1):
+            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 4")
+        outcome = msgspec.convert(document, Outcome)
+    except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
+        raise BadUsage(f"{name} was not written by `balsa bench --save`") from error
+    if unknown := {each.step.workload for each in outcome.results} - WORKLOADS.keys():
+        raise BadUsage(f"{name} has the workload {min(unknown)!r}, which this version of Balsa lacks")
+    return outcome

@@ -1,0 +1,226 @@
+"""Derives a run's verdict and exit status from its results, with warnings about figures that may
+mislead. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from balsa_launcher.errors import EXIT_INTERRUPTED
+from balsa_launcher.wording import counted
+from balsa_tools.bench.limits import GENERATOR
+from balsa_tools.bench.result import Impact, Outcome, Result
+from balsa_tools.bench.tally import MISSING
+from balsa_tools.report.chart import duration, number
+from balsa_tools.report.page import BAD, GOOD, WARNING, Verdict
+
+EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE = range(3)
+SATURATED_SHARE = 0.9  # the generator is saturated if it ran or waited for a core for this share of the time
+BEHIND_SHARE = 0.01  # the generator is behind if this share of the due requests was never sent
+RECOVERED_SHARE = 0.5  # throughput has recovered at this share of its level before a fault
+_NOTABLE_PAUSE_S = 0.25
+_WHOLE_FAULT_SHARE = 0.8  # A pause of this share of a fault's length has lasted throughout the fault.
+_STORE_LEADER = re.compile(
+    r"store-\S+ \(the leader\)$"
+)  # Saved results name a fault's target only in this text.
+
+
+def status(outcome: Outcome) -> int:
+    """Return the exit status of a run. Errors during an injected fault are expected and do not fail it."""
+    if outcome.interrupted:
+        return EXIT_INTERRUPTED
+    return EXIT_FAILED if outcome.failures or any(map(failure, outcome.results)) else EXIT_MEASURED
+
+
+def of(outcome: Outcome) -> Verdict:
+    results = outcome.results
+    failures = [f"{each.title}: {why}." for each in results if (why := failure(each))] + outcome.failures
+    doubts = _distinct_doubts(results)
+    if outcome.was_busy:
+        doubts.append(
+            "This machine was busy at the start, "
+            f"with a load average of {outcome.load_average:.1f} on {outcome.cores} cores."
+        )
+    impacts = [impact for each in results for impact in each.faults]
+    if outcome.interrupted:
+        tone, headline = WARNING, "The run was interrupted"
+    elif failures:
+        tone, headline = BAD, _what_failed(outcome)
+    elif impacts:
+        tone, headline = _recovery(impacts)
+    elif any(each.objectives for each in results):
+        tone, headline = GOOD, "Kubernetes' objectives were met"
+    else:
+        tone, headline = GOOD, "Measured without errors"
+    if doubts and tone == GOOD:
+        tone, headline = WARNING, f"{headline}, but read the figures with care"
+    return Verdict(tone, headline, _summary(outcome), list(dict.fromkeys(failures + doubts)))
+
+
+def of_comparison(
+    runs: Mapping[str, Outcome],
+    measured: Outcome | None,
+    regressions: Sequence[str],
+    obstacles: Sequence[str] = (),
+    warnings: Sequence[str] = (),
+) -> Verdict:
+    """Return the verdict on a comparison of runs, by their names. One of them may just have been `measured`."""
+    own = of(measured) if measured else Verdict(GOOD, "Compared", f"{counted(len(runs), 'saved run')}.")
+    doubts = [
+        f"{name}: {why}."
+        for name, each in runs.items()
+        for why in _unlike(each, next(iter(runs.values())), is_saved=each is not measured)
+    ]
+    doubts += warnings
+    findings = [*regressions, *obstacles, *own.findings, *doubts]
+    if (regressions or obstacles) and own.tone != BAD and not (measured and measured.interrupted):
+        headline = "Throughput has regressed" if regressions else "A regression cannot be ruled out"
+        return Verdict(BAD, headline, own.summary, findings)
+    if doubts and own.tone == GOOD:
+        return Verdict(WARNING, f"{own.headline}, but read the figures with care", own.summary, findings)
+    return Verdict(own.tone, own.headline, own.summary, findings)
+
+
+def _unlike(run: Outcome, first: Outcome, is_saved: bool) -> Iterator[str]:
+    if is_saved and run.was_busy:
+        yield f"its machine was busy, with a load of {run.load_average:.1f}"
+    if is_saved and run.interrupted:
+        yield "it was interrupted"
+    if is_saved and any(map(failure, run.results)):
+        yield "some of its measurements failed"
+    if is_saved and run.failures:
+        yield "it did not end as planned"
+    if run.cores != first.cores:
+        yield f"it had {run.cores} cores, and the first run {first.cores}"
+    if _kinds_of_faults(run) != _kinds_of_faults(first):
+        yield "it had other faults than the first run"
+
+
+def _kinds_of_faults(run: Outcome) -> set[str]:
+    return {each.fault.partition(" ")[0] for result in run.results for each in result.faults}
+
+
+def errors(result: Result) -> str:
+    return ", ".join(f"{count:,} × {kind}" for kind, count in result.errors.items())
+
+
+def is_behind(result: Result) -> bool:
+    """Tell whether a measurement has missed its fixed rate."""
+    return result.unsent > max(result.step.clients, BEHIND_SHARE * result.step.rate * result.seconds)
+
+
+def failure(result: Result) -> str:
+    """Say why a measurement has failed, or return ""."""
+    if _stayed_down(result):
+        return "nothing succeeded after the fault"
+    if result.faults:
+        is_early = any(each.failed_per_s and each.to_s <= result.faults[0].from_s for each in result.series)
+        return "requests failed even before the fault" if is_early else ""
+    if result.failed:
+        return f"failed with {errors(result)}"
+    if missed := _missed(result):
+        return "; ".join(missed)
+    return "" if result.latency_ms or not result.seconds else "nothing succeeded"
+
+
+def _missed(result: Result) -> list[str]:
+    slow = (each for each in result.objectives if not each.is_met)
+    return [
+        *(
+            f"the p99 of {each.name} is {duration(each.p99_ms)}, above {duration(each.limit_ms)}"
+            for each in slow
+        ),
+        *(f"{each.name} was restarted" for each in result.processes if each.restarted),
+    ]
+
+
+def _stayed_down(result: Result) -> bool:
+    return bool(result.faults) and result.faults[-1].after_per_s == 0
+
+
+def _what_failed(outcome: Outcome) -> str:
+    failed = [each for each in outcome.results if failure(each)]
+    if any(map(_stayed_down, failed)):
+        return "The cluster did not recover"
+    if failed and all(_missed(each) and not each.failed for each in failed):
+        return "The cluster missed an objective"
+    return "Requests failed" if failed else "The run did not end as planned"
+
+
+def _recovery(impacts: list[Impact]) -> tuple[str, str]:
+    if any(each.after_per_s is None for each in impacts):
+        return WARNING, "The fault lasted too long to see a recovery"
+    if slow := sum((each.after_per_s or 0) < RECOVERED_SHARE * (each.before_per_s or 0) for each in impacts):
+        how_often = f" after {slow} of {len(impacts)} faults" if slow < len(impacts) else ""
+        return WARNING, f"The cluster answers again, but less than half as fast{how_often}"
+    pause_s = max(each.pause_s for each in impacts)
+    return GOOD, f"The cluster recovered; the longest pause was {duration(pause_s * 1e3)}"
+
+
+def _distinct_doubts(results: Sequence[Result]) -> list[str]:
+    """List the doubts about measurements. Those of repeats that differ only in their figures are said once."""
+    alike: dict[tuple[str, str], list[str]] = {}
+    for each in results:
+        for why in _doubts(each):
+            alike.setdefault((each.title, re.sub(r"\d[\d,.]*", "", why)), []).append(why)
+    return [
+        f"{title}: {first}." + (f" Likewise in {counted(len(others), 'other repeat')}." if others else "")
+        for (title, _), (first, *others) in alike.items()
+    ]
+
+
+def _doubts(result: Result) -> Iterator[str]:
+    # A generator is also busy while it waits for a core. `limited_by` tells that case apart, if it was measured.
+    is_busy = result.generator_busy_share >= SATURATED_SHARE and result.seconds
+    if result.limited_by == GENERATOR or (is_busy and not result.limited_by):
+        idle = 1 - result.generator_busy_share
+        yield (
+            f"the generator was the bottleneck, so the target can do more. It used "
+            f"{result.generator_cpu_share:.0%} of a core, and was idle for {idle:.0%} of the time"
+        )
+    if is_behind(result):
+        yield (
+            f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
+            "Use more --clients, or a lower --rate if the target is saturated"
+        )
+    for each in result.compared.differences if result.compared else ():
+        yield f"the runs had different conditions: {each}"
+    for impact in result.faults:
+        if _ended_before_election(impact, result):
+            yield (
+                f"the fault ended after {duration((impact.to_s - impact.from_s) * 1e3)}, before a new leader was "
+                "elected. So this outage does not measure a failover; use a longer fault or more --seconds"
+            )
+        if impact.later_pause_s >= _NOTABLE_PAUSE_S:
+            pause = f"{duration(impact.later_pause_s * 1e3)} at {impact.later_pause_from_s:.1f} s"
+            yield f"a longer pause, of {pause}, came after the fault had ended, and may have another cause"
+    if result.faults and 0 < result.step.rate <= 1 / _NOTABLE_PAUSE_S:
+        yield f"at this rate, an outage is known only to within {duration(1e3 / result.step.rate)}"
+    if result.faults and MISSING in result.errors:
+        yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
+    if result.latency_ms and not result.succeeded and not result.step.phase:
+        yield "no response arrived during the measurement; increase --seconds"
+
+
+def _ended_before_election(impact: Impact, result: Result) -> bool:
+    if not (impact.after_per_s and _STORE_LEADER.search(impact.fault)):
+        return False
+    length_s = impact.to_s - impact.from_s
+    was_unavailable = length_s > 0 and impact.pause_s >= _WHOLE_FAULT_SHARE * length_s
+    has_elected = any(impact.from_s <= election.at_s <= impact.to_s for election in result.elections)
+    return was_unavailable and not has_elected
+
+
+def _summary(outcome: Outcome) -> str:
+    results = outcome.results
+    failed = sum(each.failed for each in results)
+    count = f"{failed:,} error{'' if failed == 1 else 's'}" if failed else "no errors"
+    if failed and all(each.faults and not failure(each) for each in results):
+        count += " after the fault began"
+    if len(results) != 1:
+        return f"{len(results)} measurements, {count}." if results else "Nothing was measured."
+    (only,) = results
+    latency = "".join(
+        f", {each} {duration(ms)}" for each in ("p50", "p99") if (ms := only.supported_ms(each))
+    )
+    return f"{only.step}: {number(only.per_s)} {only.unit} per second{latency}, {count}."

@@ -1,0 +1,83 @@
+"""Keeps base images as OCI layouts, which BuildKit reads in place of a registry."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from balsa_node.images import export
+from balsa_node.images.layers import hex_of, remove_tree
+from balsa_node.images.store import Store
+from balsa_tools.builder.buildkit import Base
+
+_MANIFEST, _BLOBS = "manifest.json", "blobs/sha256"
+_TYPE = "application/vnd.oci.image"
+_COMPRESSIONS = {b"\x1f\x8b": "+gzip", b"\x28\xb5": "+zstd"}
+
+
+class Layouts:
+    """`bases` has the names whose present image has a layout. The layouts of other images are removed."""
+
+    def __init__(self, directory: Path, store: Store) -> None:
+        self._directory, self._store = directory, store
+        directory.mkdir(exist_ok=True)
+        folders = {each.name: directory / hex_of(each.id) for each in store.names()}
+        for each in set(directory.iterdir()) - set(folders.values()):
+            (each / _MANIFEST).unlink(missing_ok=True)  # first, so that half a layout does not count
+            remove_tree(each)
+        self.bases = {name: _base(each) for name, each in folders.items() if (each / _MANIFEST).exists()}
+
+    def add(self, name: str, image_id: str, scratch: Path) -> None:
+        """Give an image of the store a layout. Raises OSError."""
+        folder = self._directory / hex_of(image_id)
+        if not (folder / _MANIFEST).exists():
+            remove_tree(folder)
+            (folder / _BLOBS).mkdir(parents=True)
+            (work := scratch / folder.name).mkdir()
+            image = export.of_store(self._store, image_id, work)
+            (work / "config").write_bytes(image.config)
+            manifest = {
+                "schemaVersion": 2,
+                "mediaType": f"{_TYPE}.manifest.v1+json",
+                "config": _add_blob(folder, work / "config", "config.v1+json"),
+                "layers": [_add_blob(folder, each.file, "layer.v1.tar") for each in image.layers],
+            }
+            (work / _MANIFEST).write_bytes(orjson.dumps(manifest))
+            _add_blob(folder, work / _MANIFEST, "manifest.v1+json")
+            (work / _MANIFEST).rename(folder / _MANIFEST)
+        self.bases[name] = _base(folder)
+
+    def layers(self) -> dict[str, Path]:
+        """Return the files of all layers, by their digests."""
+        folders = {self._directory / each.folder for each in self.bases.values()}
+        return {
+            layer["digest"]: each / _BLOBS / hex_of(layer["digest"])
+            for each in folders
+            for layer in orjson.loads((each / _MANIFEST).read_bytes())["layers"]
+        }
+
+
+def _base(folder: Path) -> Base:
+    return Base(folder.name, f"sha256:{hashlib.sha256((folder / _MANIFEST).read_bytes()).hexdigest()}")
+
+
+def _add_blob(folder: Path, file: Path, kind: str) -> dict[str, Any]:
+    """Add a file to a layout, and return its descriptor."""
+    with file.open("rb") as source:
+        compression = _COMPRESSIONS.get(source.read(2), "")
+        source.seek(0)
+        digest = hashlib.file_digest(source, "sha256").hexdigest()
+    if not (blob := folder / _BLOBS / digest).exists():
+        try:
+            blob.hardlink_to(file)
+        except OSError:
+            shutil.copyfile(file, blob)
+    return {
+        "mediaType": f"{_TYPE}.{kind}{compression}",
+        "digest": f"sha256:{digest}",
+        "size": blob.stat().st_size,
+    }

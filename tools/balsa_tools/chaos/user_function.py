@@ -1,0 +1,88 @@
+"""A program that calls a user's check: `user_function.py FILE.py:FUNCTION`.
+
+It answers each line of its input, `load`, `call` or `verify`, with a JSON text that says what is wrong, or is
+empty. For `verify`, the text begins with UNANSWERED if the function could not reach what it asks. The program ends
+with its input, even in the middle of a call. What the function prints goes to the standard error.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import http.client
+import importlib.util
+import json
+import os
+import select
+import signal
+import sys
+import threading
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+MAX_ANSWER_CHARS = 1000  # the parent cuts an answer to this, after it has masked it
+MAX_SENT_CHARS = 1 << 18
+UNANSWERED = "unanswered: "
+_MAX_CAUSES = 16
+
+
+def serve(subject: str) -> None:
+    """Call the user's function for the parent's requests on standard input, and print each problem as JSON."""
+    answers = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)
+    threading.Thread(target=_die_when_stdin_closes, daemon=True).start()
+    for line in sys.stdin:
+        try:
+            function = _import_function(subject)
+            problem = _call_for_problem(function) if line != "load\n" else ""
+        except (Exception, SystemExit) as error:
+            problem = f"{type(error).__name__}: {_whole(str(error))}".removesuffix(": ")
+            if line == "verify\n" and _is_outage(error):
+                problem = UNANSWERED + problem
+        sys.stdout.flush()
+        print(json.dumps(problem), file=answers, flush=True)
+
+
+def _whole(text: str) -> str:
+    return text if len(text) <= MAX_SENT_CHARS else "a text that is too long to show"
+
+
+def _is_outage(error: BaseException | None) -> bool:
+    """Tell whether an exception comes from failed I/O. Client libraries wrap those, so its causes count too."""
+    for _ in range(_MAX_CAUSES):
+        if error is None or isinstance(error, AssertionError):
+            break
+        if isinstance(error, OSError | http.client.HTTPException):
+            return True
+        error = error.__cause__ or error.__context__
+    return False
+
+
+@cache
+def _import_function(subject: str) -> Any:
+    file, _, name = subject.rpartition(":")
+    spec = importlib.util.spec_from_file_location(Path(file).stem, file)
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    sys.modules.setdefault(spec.name, module)
+    spec.loader.exec_module(module)
+    return getattr(module, name)
+
+
+def _call_for_problem(function: Any) -> str:
+    result = function()
+    if asyncio.iscoroutine(result):
+        result = asyncio.run(result)
+    return "" if result is None or result else f"it returned {_whole(repr(result))}"
+
+
+def _die_when_stdin_closes() -> None:
+    poll = select.poll()
+    poll.register(0, select.POLLHUP)
+    poll.poll()
+    os.killpg(os.getpid(), signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    serve(sys.argv[1])

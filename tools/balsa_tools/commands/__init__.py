@@ -1,0 +1,253 @@
+"""The commands about a whole cluster: one entry each in `GROUPS`, and one module or folder of the same name.
+
+A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
+when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
+word meant, `other_tools` translates those of minikube and k3d, and `hints` spells suggested commands for the
+user's shell, which `message_stream` applies to all messages. `start` is what `up` and `run`
+share, with `preflight` for the machine, `application` for what follows the manifests,
+and `project_file` for the balsa.yaml that `up` finds.
+`selection` and `implied` find the cluster that a user means, and `targets` the processes.
+
+lifecycle       up with watch, down, run, status, ls, doctor/
+access          env, kubeconfig, net, dashboard, store/
+machines        token, join, cloud
+diagnosis       logs, why, export
+earlier states  at, history, revert, open, snapshot, save
+faults, tests   signals (kill, pause, resume) with lose_node, chaos with chaos_results, bench/,
+                sweep (test-operator), envtest
+others          image/, kind, completion
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from argparse import ArgumentParser, Namespace
+
+# The keys of `balsa_launcher.components.COMPONENTS`, for help and messages: that import takes longer than `--help`
+# does.
+COMPONENT_NAMES = (
+    *("store", "apiserver", "node", "hollow-node", "controller-manager", "scheduler"),
+    *("cloud-controller-manager", "ingress-controller", "registry", "machine-agent"),
+)
+# These commands of `balsa store` are programs of the package `store`, which parse their own flags. They
+# repeat the keys of `balsa_store.member.main.COMMANDS`, because that import would slow down every other store
+# command.
+STORE_PROGRAMS = {
+    "status": "show the members and their roles in one table",
+    "snapshot": "save, inspect or restore a backup",
+    "verify": "check the files of a member",
+    "certs": "create certificates for members and clients",
+    "serve": "run a member",
+}
+
+
+class Command(NamedTuple):
+    """A subcommand of `balsa`. Commands that share a module name their two functions as `module:function` below
+    `cluster`.
+
+    needs_present         It is refused under `balsa at`, where its output would be mistaken for the past state.
+    needs_api             It is refused in a store-only cluster, which has no Kubernetes API.
+    announces_cluster     It changes a cluster, so it first says which one, and warns if kubectl uses another.
+    finds_own_cluster     It creates or finds its cluster itself, so `implied` does not choose one.
+    is_global             It is not about a single cluster, and does not take `--name`.
+    works_in_copy         It is allowed in a copy of a project's folder that still links to the original's cluster.
+    prints_data           Its standard output is data, in which no suggested command is rewritten.
+    ignores_version_skew  It does not warn if the cluster runs another Balsa version. Both `finds_own_cluster` and
+                          `is_global` imply this.
+    """
+
+    name: str
+    help: str
+    add_arguments: str = ""
+    main: str = ""
+    needs_present: bool = False
+    needs_api: bool = False
+    announces_cluster: bool = False
+    finds_own_cluster: bool = False
+    is_global: bool = False
+    works_in_copy: bool = False
+    ignores_version_skew: bool = False
+    prints_data: bool = False
+
+    def arguments(self, parser: ArgumentParser) -> None:
+        if add := self._import_function(self.add_arguments, "arguments"):
+            add(parser)
+
+    def run(self, args: Namespace) -> int:
+        if self.needs_present:
+            from balsa_tools.past import moment
+
+            moment.require_present(self.name)
+        if self.needs_api:
+            from balsa_launcher.state import spec_file  # `balsa at` starts without it
+
+            spec_file.require_api(f"`balsa {self.name}`")
+        status: int = self._import_function(self.main, "run")(args)
+        return status
+
+    def _import_function(self, named: str, usual: str) -> Any:
+        module, _, function = (named or f"commands.{self.name}:{usual}").partition(":")
+        return getattr(import_module(f"balsa_tools.{module}"), function, None)
+
+
+def _signal_command(name: str, text: str) -> Command:
+    return Command(
+        name, text, "commands.signals:arguments", f"commands.signals:{name}", announces_cluster=True
+    )
+
+
+def _snapshot_command(name: str, text: str, **traits: bool) -> Command:
+    return Command(
+        name,
+        text,
+        f"commands.snapshot:{name}_arguments",
+        f"commands.snapshot:run_{name}",
+        needs_api=True,
+        **traits,
+    )
+
+
+GROUPS = {
+    "Daily use": (
+        Command(
+            "up",
+            "create a cluster, or start or update an existing one",
+            finds_own_cluster=True,
+            works_in_copy=True,
+        ),
+        Command(
+            "down", "stop the cluster and keep its data", announces_cluster=True, ignores_version_skew=True
+        ),
+        Command(
+            "env",
+            "print environment variables for kubectl and etcdctl",
+            ignores_version_skew=True,
+            prints_data=True,
+        ),
+        Command("status", "show the cluster's processes", needs_present=True),
+        Command("why", "diagnose problems in the cluster or in one object"),
+        Command("logs", "print the logs of processes and pods", prints_data=True),
+        Command("dashboard", "show the cluster in the browser", needs_present=True),
+        Command(
+            "store",
+            "use the store's keys, leases, locks and members, as with etcdctl",
+            needs_present=True,
+            prints_data=True,
+        ),
+        Command("image", "build, pull, load and remove container images, or replace one with a command"),
+        Command("ls", "list all your clusters", is_global=True, works_in_copy=True),
+        # `balsa_tools.cli` runs this one itself.
+        Command(
+            "kind",
+            "run a kind command, for scripts that expect kind: balsa kind create cluster",
+            is_global=True,
+        ),
+    ),
+    "Connect and inspect": (
+        Command(
+            "kubeconfig",
+            "print the path of the kubeconfig file, and recreate the file if it is missing",
+            needs_api=True,
+        ),
+        Command("net", "run a command inside the cluster's network", needs_api=True),
+        Command(
+            "export",
+            "write logs, events and objects to a directory, for example for a bug report",
+            needs_present=True,
+        ),
+        Command(
+            "doctor", "check what this machine supports; --fix enables what images need", works_in_copy=True
+        ),
+    ),
+    "Break and measure": (
+        _signal_command("kill", "kill processes (SIGKILL); they restart automatically"),
+        _signal_command("pause", "suspend processes (SIGSTOP)"),
+        _signal_command(
+            "resume", "resume suspended processes (SIGCONT), or bring back held-down ones and lost nodes"
+        ),
+        Command("chaos", "inject faults, and report their effect on clients", announces_cluster=True),
+        Command(
+            "bench",
+            "measure throughput and latency of the cluster, or of any Kubernetes or etcd",
+            needs_present=True,
+            announces_cluster=True,
+        ),
+        Command(
+            "cloud",
+            "remove, stop or start simulated cloud instances, or inject cloud failures",
+            needs_present=True,
+            needs_api=True,
+            announces_cluster=True,
+        ),
+    ),
+    "Add machines": (
+        Command(
+            "token",
+            "print the command that joins another machine to this cluster",
+            needs_api=True,
+            prints_data=True,
+        ),
+        Command("join", "join this machine to an existing cluster", finds_own_cluster=True),
+        Command(
+            "leave",
+            "remove this machine from the cluster that it joined",
+            "commands.join:leave_arguments",
+            "commands.join:leave",
+            finds_own_cluster=True,
+        ),
+    ),
+    "Test": (
+        Command(
+            "run",
+            "run a command with a fresh cluster, which is deleted afterwards",
+            finds_own_cluster=True,
+            works_in_copy=True,
+        ),
+        Command(
+            "envtest",
+            "print a directory for KUBEBUILDER_ASSETS, with stand-ins for etcd and kube-apiserver",
+            is_global=True,
+        ),
+        Command(
+            "test-operator",
+            "find an operator's bugs, by repeating a scenario with one fault at each of its writes",
+            "commands.sweep:arguments",
+            "commands.sweep:run",
+            finds_own_cluster=True,
+            works_in_copy=True,
+        ),
+    ),
+    "History and snapshots": (
+        # `balsa_tools.cli` runs this one itself, because argparse would take "-10m" for a flag.
+        Command("at", "run a read-only command against a past state: balsa at -10m kubectl get pods"),
+        Command("history", "show every change to an object or a namespace", needs_api=True, prints_data=True),
+        Command(
+            "revert",
+            "return an object to a past state: balsa revert deployment/web --to -10m",
+            prints_data=True,
+            needs_present=True,
+            needs_api=True,
+            announces_cluster=True,
+        ),
+        _snapshot_command(
+            "snapshot", "record all API objects, for balsa restore in this cluster", needs_present=True
+        ),
+        _snapshot_command("restore", "restore all API objects from a snapshot", announces_cluster=True),
+        Command(
+            "save",
+            "write the cluster with its volumes and images to a file, for up --from",
+            needs_present=True,
+        ),
+        Command(
+            "open", "browse a Balsa snapshot or a Kubernetes etcd backup with kubectl", finds_own_cluster=True
+        ),
+    ),
+    "Set up your shell": (
+        Command("completion", "print the script for Tab completion in bash, zsh or fish", is_global=True),
+    ),
+}
+COMMANDS = tuple(command for group in GROUPS.values() for command in group)
+OF_THE_PRESENT = tuple(sorted(command.name for command in COMMANDS if command.needs_present))

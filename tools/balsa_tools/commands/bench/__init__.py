@@ -1,0 +1,260 @@
+"""`balsa bench`: measure the cluster, or any Kubernetes or etcd. `session` carries out the command line, and
+`rounds` its repeats."""
+
+from __future__ import annotations
+
+import math
+import re
+from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from collections.abc import Callable
+from typing import TypeVar
+
+from balsa_base.program import output
+from balsa_tools.bench import plan
+from balsa_tools.bench.plan import BadUsage
+from balsa_tools.chaos.words import BadPlan
+from balsa_tools.commands.parser import complain
+
+T = TypeVar("T")
+
+MAX_CLIENTS, MAX_OBJECTS, MAX_SECONDS, MAX_RATE = 10_000, 1_000_000, 24 * 3600, 1_000_000
+MAX_SIZE_BYTES, MAX_WRITE_BYTES = 1024**2, 1024**4
+_MAX_REPEATS, _MAX_PROCESSES, _MAX_REQUESTS = 100, 64, 10**9
+UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
+WORKLOADS = "\n".join(f"  {name:<13}{each.help}" for name, each in plan.WORKLOADS.items())
+EPILOG = f"""\
+workloads (default: {", ".join(plan.TOUR)}, which take about 30 s):
+{WORKLOADS}
+
+examples:
+  balsa bench store-put --clients 1,16,64 --seconds 10 -o json
+  balsa bench store-put ycsb-a --with-etcd --repeat 6
+  balsa bench store-put --vary stores=1,3,5 --clients 1,16,64 --repeat 3 --report raft.html
+  balsa bench store-put --fault 'pause store leader' --repeat 20 --vary store.election-timeout=300,1000
+  balsa bench store-mix --mix 95:5:0,50:45:5 --distribution zipfian --consistency linearizable,serializable
+  balsa bench ycsb-a ycsb-b --members leader,followers --clients 64 --connections 4 --requests 100000
+  balsa bench --saved main.json branch.json --max-regression 10%
+  balsa bench api-create --fault 'kill store leader' --report bench.html
+  balsa bench api-create --kubeconfig kind.yaml --save kind.json; balsa bench api-create --compare kind.json
+  balsa bench api-watch --kind configmap --encoding json --watchers 100
+  balsa up --hollow-nodes 1000; balsa bench cluster-load --pods 30000 --report load.html
+
+exit status:
+  0    the benchmark succeeded
+  1    the run or its cleanup failed, requests failed, or an objective or --max-regression was not met
+  2    the arguments are invalid
+  130  the run was interrupted
+"""
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog, parser.formatter_class = EPILOG, RawDescriptionHelpFormatter
+    parser.add_argument(
+        "workloads", nargs="*", metavar="WORKLOAD", help="workloads to run; --list describes them"
+    )
+    parser.add_argument("--list", action="store_true", help="describe the workloads")
+    parser.add_argument("--clean", action="store_true", help="remove the data left by killed runs, and exit")
+    _load_arguments(parser)
+    output.add_flag(results := parser.add_argument_group("output"), "text")
+    add = results.add_argument
+    add("--report", metavar="FILE", help="write an HTML report with charts")
+    add("--save", metavar="FILE", help="write the results as JSON, for --compare")
+    add("--csv", metavar="FILE", help="write the table as CSV")
+    add = parser.add_argument_group("comparisons").add_argument
+    text = (
+        "measure a temporary cluster for each value. SETTING is a balsa up setting (stores=1,3,5), "
+        "a component's flag (store.election-timeout=300,1000), disk-delay=0,5ms, "
+        "network-delay=0,5ms or fsync=on,off; repeatable"
+    )
+    add("--vary", action="append", default=[], metavar="SETTING=V,...", help=text)
+    text = (
+        "compare Balsa's store with the etcd on the PATH. Both run as temporary clusters with the same TLS and "
+        "durability, and with as many members as your cluster's store, or 3"
+    )
+    add("--with-etcd", action="store_true", help=text)
+    text = "measure N times, and show the median and the spread"
+    add("--repeat", type=_number(int, 1, _MAX_REPEATS), default=1, metavar="N", help=text)
+    text = "compare the results with a file written by --save; repeatable"
+    add("--compare", action="append", default=[], metavar="FILE", help=text)
+    add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results without measuring")
+    text = (
+        "fail if throughput drops by more than this percentage, or if either run failed. "
+        "A drop that may be noise only causes a warning"
+    )
+    add("--max-regression", type=_percent, metavar="PERCENT", help=text)
+    add = parser.add_argument_group(
+        "other clusters; only these flags select an external cluster"
+    ).add_argument
+    add("--kubeconfig", metavar="FILE", help="measure the Kubernetes cluster in this kubeconfig")
+    add("--context", metavar="NAME", help="kubeconfig context (default: the current context)")
+    add("--endpoints", type=_list(str), metavar="URL,...", help="measure the etcd cluster at these URLs")
+    add("--cacert", metavar="FILE", help="CA certificate for --endpoints, as in etcdctl")
+    add("--cert", metavar="FILE", help="client certificate for --endpoints")
+    add("--key", metavar="FILE", help="private key for --cert")
+    add("--user", metavar="NAME[:PASSWORD]", help="etcd user; prompts for the password if you omit it")
+
+
+def _load_arguments(parser: ArgumentParser) -> None:
+    add = parser.add_argument_group(
+        "load; each value in a list, such as 1,16,64, is measured separately"
+    ).add_argument
+    counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
+    encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
+    sizes, distributions = _list(_bytes(MAX_SIZE_BYTES)), _list(_choice(plan.DISTRIBUTIONS))
+    processes, members = _number(int, 1, _MAX_PROCESSES), _list(_choice(plan.MEMBERS))
+    for flag, parse, metavar, text in (
+        (
+            "--clients",
+            counts,
+            "N,...",
+            "concurrent clients, each sending one request at a time (default: 16 for most workloads)",
+        ),
+        ("--connections", counts, "N,...", "connections to the store (default: one per client)"),
+        ("--members", members, "M,...", "store members to use: all (default), leader or followers"),
+        ("--seconds", _seconds(0.1), "N", "duration of each measurement (default: 10; 15 with a fault)"),
+        (
+            "--warm-up",
+            _seconds(0),
+            "N",
+            "seconds of load before measuring (default: a fifth of --seconds, at most 2)",
+        ),
+        ("--requests", _number(int, 1, _MAX_REQUESTS), "N", "send exactly N requests, without a time limit"),
+        (
+            "--processes",
+            processes,
+            "N",
+            "load generator processes (default: depends on the load, at most half of the cores)",
+        ),
+        (
+            "--rate",
+            _list(rate),
+            "N,...",
+            "send N requests per second, and measure latency from each request's scheduled time",
+        ),
+        ("--encoding", encodings, "E,...", "protobuf (default), json or table"),
+        ("--kind", kinds, "K,...", "kind of API object: pod (default) or configmap"),
+        (
+            "--size",
+            sizes,
+            "BYTES,...",
+            "size of a value or API object, such as 16KiB (default for values: 256; YCSB: 1000)",
+        ),
+        ("--key-size", _list(_key_size), "BYTES,...", f"size of a store key, at least {plan.MIN_KEY_BYTES}"),
+        ("--objects", _number(int, 1, MAX_OBJECTS), "N", "number of keys, leases or API objects to use"),
+        (
+            "--consistency",
+            _list(_consistency),
+            "C,...",
+            "read consistency: linearizable (default) or serializable",
+        ),
+        (
+            "--mix",
+            _list(_mix),
+            "R:W:S,...",
+            f"ratio of reads, writes and scans in store-mix (default: {plan.MIX})",
+        ),
+        (
+            "--distribution",
+            distributions,
+            "D,...",
+            "key distribution: uniform (default outside YCSB), scrambled (as in YCSB), zipfian or latest",
+        ),
+        ("--pods", _number(int, 1, MAX_OBJECTS), "N", "number of pods in cluster-load (default: 3,000)"),
+        ("--watchers", counts, "N,...", "watchers in store-watch and api-watch (default: 10)"),
+        ("--image", str, "IMAGE", "image for pod-start (default: balsa.internal/host, or else pause)"),
+        (
+            "--max-write",
+            _bytes(MAX_WRITE_BYTES),
+            "BYTES",
+            "stop a measurement after it has written this much data (default: 256MiB)",
+        ),
+    ):
+        add(flag, type=parse, metavar=metavar, help=text)
+    text = "inject a fault as balsa chaos does, such as 'kill store leader'; repeatable"
+    add("--fault", action="append", default=[], help=text)
+
+
+def run(args: Namespace) -> int:
+    if args.list:
+        print(re.sub(r"(?m)^  ", "", WORKLOADS))
+        return 0
+    # This imports the generator, which --help and completion do not need.
+    from balsa_tools.commands.bench import session
+
+    try:
+        if args.saved:
+            return session.compare_saved(args)
+        return session.clean(args) if args.clean else session.measure(args)
+    except (BadUsage, BadPlan) as error:
+        complain(str(error))
+        return 2
+
+
+# ---- values of flags
+
+
+def _list(parse: Callable[[str], T]) -> Callable[[str], list[T]]:
+    return lambda text: list(dict.fromkeys(parse(each.strip()) for each in text.split(",")))
+
+
+def _choice(choices: tuple[str, ...]) -> Callable[[str], str]:
+    def parse(text: str) -> str:
+        if text.lower() not in choices:
+            raise ArgumentTypeError(f"{text!r} is not one of {', '.join(choices)}")
+        return text.lower()
+
+    return parse
+
+
+def _consistency(text: str) -> str:
+    """Parse a consistency, which etcd's tools also write as l or s."""
+    return {each[0]: each for each in plan.CONSISTENCIES}.get(text) or _choice(plan.CONSISTENCIES)(text)
+
+
+def _key_size(text: str) -> int:
+    if (size := _bytes(MAX_SIZE_BYTES)(text)) < plan.MIN_KEY_BYTES:
+        raise ArgumentTypeError(f"a key needs at least {plan.MIN_KEY_BYTES} bytes, to hold the run's prefix")
+    return size
+
+
+def _mix(text: str) -> str:
+    found = re.fullmatch(r"([0-9]{1,6}):([0-9]{1,6})(?::([0-9]{1,6}))?", text)
+    if not found or not any(weights := [int(each) for each in found.groups("0")]):
+        raise ArgumentTypeError(f"{text!r} is not in the form READS:WRITES:SCANS, such as {plan.MIX}")
+    return ":".join(map(str, weights))
+
+
+def _number(kind: type[int] | type[float], least: float, most: float) -> Callable[[str], float]:
+    def parse(text: str) -> float:
+        try:
+            value = kind(text)
+        except ValueError:
+            value = math.nan
+        if not least <= value <= most:
+            raise ArgumentTypeError(
+                f"{text!r} is not a {'whole ' if kind is int else ''}number from {least:g} to {most:,}"
+            )
+        return value
+
+    return parse
+
+
+def _seconds(least: float) -> Callable[[str], float]:
+    return lambda text: _number(float, least, MAX_SECONDS)(text.removesuffix("s"))
+
+
+def _percent(text: str) -> float:
+    return _number(float, 0, 100)(text.removesuffix("%").strip()) / 100
+
+
+def _bytes(most: int) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        found = re.fullmatch(r"([0-9]{1,15}) ?(?:([kmg])i?)?b?", text.lower())
+        size = int(found[1]) * UNITS[found[2] or ""] if found else 0
+        if not 0 < size <= most:
+            raise ArgumentTypeError(
+                f"{text!r} is not a size such as 256 or 16KiB, up to {most // 1024**2:,}MiB"
+            )
+        return size
+
+    return parse

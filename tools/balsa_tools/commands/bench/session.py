@@ -1,0 +1,414 @@
+"""Carry out a command line of `balsa bench`: choose the target, show the progress, and write the results."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import os
+import re
+import resource
+import shlex
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TextIO
+
+import msgspec
+import uvloop
+
+from balsa_base.program import input_files, output
+from balsa_base.program.redaction import redacted
+from balsa_launcher.errors import NO_API, ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import spec_file
+from balsa_tools.bench import (
+    comparison,
+    comparison_views,
+    etcd_cluster,
+    etcd_faults,
+    faults,
+    gate,
+    pairing,
+    places,
+    plan,
+    report,
+    result,
+    targets,
+    text,
+    variants,
+    verdict,
+)
+from balsa_tools.bench.comparison import Row
+from balsa_tools.bench.generator import cancel
+from balsa_tools.bench.plan import API, STORE, BadUsage, Choices, Step
+from balsa_tools.bench.result import Outcome, Result
+from balsa_tools.bench.run import Run, Settings
+from balsa_tools.bench.targets import Target
+from balsa_tools.choice import stores
+from balsa_tools.commands import selection
+from balsa_tools.commands.bench import terminal
+from balsa_tools.commands.bench.rounds import Rounds
+from balsa_tools.commands.hints import as_typed
+from balsa_tools.report import files
+
+WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
+PROGRESS_INTERVAL_S, FRAME_CHARS = terminal.PROGRESS_INTERVAL_S, terminal.FRAME_CHARS
+LOG_INTERVAL_S = 20.0  # between two lines of progress where there is no terminal
+_THIS_RUN = "this run"
+SPARE_FILES = 100
+NEEDS = {
+    "context": "kubeconfig",
+    "cacert": "endpoints",
+    "cert": "endpoints",
+    "key": "cert",
+    "user": "endpoints",
+}
+
+
+def measure(args: Namespace) -> int:
+    """Run the benchmark that the arguments describe, and return the exit status. Raises BadUsage and BadPlan before
+    anything is measured, and ClusterError.
+    """
+    settings = _settings(args)
+    baselines = {name: _saved(name) for name in args.compare}
+    planned = settings.steps
+    if not args.distribution:
+        settings = replace(settings, steps=[_as_in_baselines(step, baselines) for step in planned])
+    for name, saved in baselines.items():
+        _check_baseline(name, saved, settings.steps)
+    varied, etcd = variants.parse(args.vary), None
+    if args.with_etcd:
+        etcd_faults.check(settings.faults)
+        varied, etcd = variants.with_etcd(varied, _own_store_size()), etcd_cluster.find_program()
+    if args.max_regression is not None and not baselines and len(varied) < 2:
+        raise BadUsage("--max-regression needs a baseline: --compare, --saved, --vary or --with-etcd")
+    paths = _Paths(args)
+    _allow_connections(max(each.clients + each.watchers for each in settings.steps))
+    uses_store = any(plan.WORKLOADS[step.workload].side != API for step in settings.steps)
+    target = None if args.vary or etcd else _target(args, uses_store)
+    outcome = Outcome(
+        balsa_bench=result.format_of(settings.steps, args.with_etcd),
+        command=_command_line(),
+        target=target.name if target else pairing.TARGET_WITH_ETCD if etcd else pairing.TEMPORARY_TARGET,
+        began=time.time(),
+        cores=len(os.sched_getaffinity(0)),
+        load_average=round(os.getloadavg()[0], 2),
+    )
+    if etcd:
+        outcome.remarks += etcd.handicaps()
+    if etcd and settings.faults and not args.rate:
+        outcome.remarks.append(
+            "etcd holds a write that it has forwarded to a lost leader for about 7 s. If that blocks all clients, "
+            "the outage is longer than the election. To measure the election, use --rate 100 --clients 300."
+        )
+    if settings.steps != planned:
+        outcome.remarks.append("The YCSB workloads used --distribution zipfian, because the baseline did.")
+    if args.kubeconfig and target and target.api:
+        names = {each.workload for each in settings.steps} - {"api-get"}
+        writes = any(plan.WORKLOADS[each].side == API for each in names)
+        for warning in targets.warnings(target.api, writes):
+            print(f"warning: {warning}", file=sys.stderr)
+    baseline = next(iter(baselines.values()), None)
+    has_repeats = baseline and len({each.step for each in baseline.results}) < len(baseline.results)
+    if target and args.repeat == 1 and len(baselines) < 2 and args.max_regression is None and not has_repeats:
+        return _measure_once(args, settings, target, outcome, baseline, paths)
+    Rounds(settings, outcome, target, etcd).measure(variants.in_turns(varied, args.repeat))
+    return _conclude(args, baselines | {_THIS_RUN: outcome}, paths, outcome)
+
+
+def compare_saved(args: Namespace) -> int:
+    """Compare saved results, and return the exit status. Raises BadUsage."""
+    starts_clusters = args.vary or args.with_etcd
+    if args.workloads or starts_clusters or args.fault or args.clean or args.save or args.repeat > 1:
+        raise BadUsage(
+            "--saved does not run a benchmark, so it accepts only --report, --csv, --max-regression and -o"
+        )
+    runs = {name: _saved(name) for name in (*args.compare, *args.saved)}
+    if empty := [name for name, each in runs.items() if not each.results]:
+        raise BadUsage(f"{empty[0]} has no result")
+    if args.max_regression is not None and not comparison.gated(rows := comparison.rows(runs)):
+        problem = (
+            "--max-regression has nothing to compare: no two of these results have the same load and cluster"
+        )
+        raise BadUsage(". ".join([problem, *gate.mismatches(rows)][:2]))
+    return _conclude(args, runs, _Paths(args), None)
+
+
+def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured: Outcome | None) -> int:
+    """Show the comparison of these runs, of which one may just have been measured, and return the exit status."""
+    rows = comparison.rows(runs)
+    slower = [] if args.max_regression is None else list(comparison.regressions(rows, args.max_regression))
+    obstacles = [] if args.max_regression is None else list(gate.obstacles(runs, rows))
+    warnings = list(gate.mismatches(rows))
+    if args.max_regression is not None:
+        warnings += comparison.unconfirmed_regressions(rows, args.max_regression)
+    decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings)
+    out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
+    table = [*comparison_views.table(rows), ""] if rows else []
+    _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))
+    status = (verdict.status(measured) if measured else 0) or int(bool(slower or obstacles))
+    if args.max_regression is not None and not status:
+        _say(out, gate.passed(rows, args.max_regression))
+    if args.output in output.FOR_PROGRAMS:
+        document = msgspec.to_builtins(measured) if measured else {}
+        more = {"comparison": list(map(comparison.document, rows)), "regressions": slower + obstacles}
+        output.print_document(document | more, args.output)
+    if rows:
+        _say(
+            out, *paths.write(measured, rows, lambda: comparison_views.page(rows, [*runs.values()], decided))
+        )
+    return status
+
+
+def _measure_once(
+    args: Namespace,
+    settings: Settings,
+    target: Target,
+    outcome: Outcome,
+    baseline: Outcome | None,
+    paths: _Paths,
+) -> int:
+    """Measure each step once, and show its row as soon as it is there."""
+    screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
+
+    def show(measured: Result) -> None:
+        measured.compared = result.compare(measured, baseline, target.name) if baseline else None
+        screen.show(measured)
+
+    uvloop.run(screen.follow(Run(target, settings, outcome, show)))
+    screen.say(*text.ending(outcome))
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document(msgspec.to_builtins(outcome), args.output)
+    if outcome.results:
+        rows = comparison.rows(({args.compare[0]: baseline} if baseline else {}) | {_THIS_RUN: outcome})
+        screen.say(*paths.write(outcome, rows, lambda: report.page(outcome, baseline)))
+    return verdict.status(outcome)
+
+
+def clean(args: Namespace) -> int:
+    async def remove_all(target: Target) -> int:
+        left = await places.reach(target, _sides(args), [])
+        for place in left:
+            if why := await places.remove(target, place):
+                raise ClusterError(f"{place} cannot be removed: {why}")
+            print(f"removed {place}")
+        return len(left)
+
+    if args.workloads or args.fault:
+        raise BadUsage("--clean cannot be combined with a workload or --fault")
+    if args.with_etcd:
+        raise BadUsage("--clean cannot be combined with --with-etcd, whose clusters remove themselves")
+    if not uvloop.run(remove_all(_target(args))):
+        print("no run has left anything")
+    return 0
+
+
+class _Paths:
+    """The files that the flags ask for. They are chosen before anything is measured. Raises BadUsage."""
+
+    def __init__(self, args: Namespace) -> None:
+        self._report, self._save = _place(args.report, files.REPORT_MARK), _place(args.save, result.FILE_MARK)
+        self._csv = _place(args.csv, comparison_views.CSV_MARK)
+
+    def write(self, measured: Outcome | None, rows: Sequence[Row], page: Callable[[], str]) -> Iterator[str]:
+        """Write each file, and yield the line that says so."""
+        if self._save and measured and measured.results:
+            self._save.write_bytes(result.encode(measured))
+            yield f"saved: {self._save}"
+        if self._csv:
+            self._csv.write_text(comparison_views.as_csv(rows), encoding="utf-8", errors="replace")
+            yield f"CSV: {self._csv}"
+        if self._report:
+            self._report.write_text(page(), encoding="utf-8", errors="replace")
+            yield f"report: {self._report}"
+
+
+def _say(out: TextIO, *lines: str) -> None:
+    if lines:
+        with suppress(OSError):  # the output is closed, but the cleanup must still run
+            print(*map(as_typed, lines), sep="\n", file=out, flush=True)
+
+
+class _Screen:
+    """Prints a run's output. The table goes to stdout, unless that is for JSON or YAML; the progress goes to
+    stderr.
+    """
+
+    def __init__(self, is_for_programs: bool, table: text.Table, target: str) -> None:
+        self._out, self._table = sys.stderr if is_for_programs else sys.stdout, table
+        self._head = table.head(target)
+        self._progress = Progress(sys.stderr, time.monotonic())
+        self._said_s = time.monotonic()
+
+    async def follow(self, run: Run) -> None:
+        showing = asyncio.create_task(self._show_progress(run))
+        try:
+            await run.run()
+        finally:
+            await cancel(showing)
+            self._progress.clear()
+
+    def show(self, measured: Result) -> None:
+        self.say(*self._head, *self._table.rows(measured))
+        self._head = []
+
+    def say(self, *lines: str) -> None:
+        self._progress.clear()
+        self._said_s = time.monotonic()
+        _say(self._out, *lines)
+
+    async def _show_progress(self, run: Run) -> None:
+        warning = ""
+        while True:
+            await asyncio.sleep(PROGRESS_INTERVAL_S)
+            if not warning and (warning := run.overdue()):
+                self._progress.warn(warning)
+            self._progress.waiting(terminal.fitting(run.progress()))
+            if not sys.stderr.isatty() and time.monotonic() - self._said_s > LOG_INTERVAL_S:
+                self._said_s = time.monotonic()
+                self._progress.say(run.progress())
+
+
+def _settings(args: Namespace) -> Settings:
+    choices = Choices(**{name: value for name in Choices.__slots__ if (value := getattr(args, name))})
+    steps = plan.steps(args.workloads, choices, _sides(args))
+    if args.fault and (args.kubeconfig or args.endpoints):
+        raise BadUsage(
+            "--fault needs your own cluster, so it cannot be combined with --kubeconfig or --endpoints"
+        )
+    if args.vary and (args.kubeconfig or args.endpoints):
+        raise BadUsage(
+            "--vary starts temporary clusters, so it cannot be combined with --kubeconfig or --endpoints"
+        )
+    if args.fault and plan.CLUSTER_LOAD in args.workloads:
+        raise BadUsage(
+            "cluster-load does not support --fault; run `balsa kill` or `balsa chaos` alongside it"
+        )
+    if (args.requests or args.processes) and plan.CLUSTER_LOAD in args.workloads:
+        raise BadUsage("cluster-load does not take --requests or --processes")
+    if args.requests and (args.seconds or args.warm_up or args.fault):
+        raise BadUsage("--requests cannot be combined with --seconds, --warm-up or --fault")
+    if args.image and "pod-start" not in args.workloads:
+        raise BadUsage("--image is for pod-start")
+    seconds = args.seconds or (
+        plan.FAULT_SECONDS if args.fault else plan.SECONDS if args.workloads else plan.TOUR_SECONDS
+    )
+    warm_up_s = min(seconds * WARM_UP_SHARE, MAX_WARM_UP_S) if args.warm_up is None else args.warm_up
+    return Settings(
+        steps,
+        seconds,
+        warm_up_s,
+        faults.entries(args.fault, seconds),
+        args.image or "",
+        args.max_write or 0,
+        args.processes or 0,
+        args.requests or 0,
+    )
+
+
+def _sides(args: Namespace) -> list[str]:
+    for flag, needed in NEEDS.items():
+        if getattr(args, flag) is not None and not getattr(args, needed):
+            raise BadUsage(f"--{flag} needs --{needed}")
+    if args.kubeconfig == "":  # an unset shell variable must not select the user's own cluster
+        raise BadUsage("--kubeconfig needs a file")
+    sides = [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given]
+    if args.with_etcd:
+        _check_with_etcd(args)
+        return [STORE]
+    if sides or args.vary or not spec_file.is_store_only(Home.find()):
+        return sides or [STORE, API]
+    for name in args.workloads:
+        if name in plan.WORKLOADS and plan.WORKLOADS[name].side == API:
+            raise BadUsage(f"{name} {NO_API}")
+    return [STORE]
+
+
+def _check_with_etcd(args: Namespace) -> None:
+    if args.kubeconfig or args.endpoints:
+        raise BadUsage(
+            "--with-etcd starts temporary clusters, so it cannot be combined with --kubeconfig or --endpoints"
+        )
+    for name in args.workloads:
+        if name in plan.WORKLOADS and plan.WORKLOADS[name].side == API:
+            raise BadUsage(f"--with-etcd compares only stores, and {name} measures the Kubernetes API")
+
+
+def _own_store_size() -> int:
+    """Return the number of members in the store of the user's cluster, or the default if there is no such store."""
+    spec = spec_file.load(Home.find())
+    return len(spec.store_endpoints()) if spec and not spec.etcd_servers else pairing.DEFAULT_MEMBERS
+
+
+def _target(args: Namespace, uses_store: bool = False) -> Target:
+    """Choose what to measure. Raises ClusterError, also if etcdctl's variables name another store."""
+    if not args.kubeconfig and not args.endpoints:
+        own = targets.own()
+        if own.own and uses_store:
+            stores.of_cluster(own.own.home, own.own.spec, {}, is_named=bool(selection.typed_name))
+        return own
+    api = targets.kubernetes(Path(args.kubeconfig), args.context or "") if args.kubeconfig else None
+    store = (
+        targets.etcd(args.endpoints, args.cacert or "", args.cert or "", args.key or "")
+        if args.endpoints
+        else None
+    )
+    names = (
+        f"{what} at {','.join(each.urls)}" for what, each in (("Kubernetes", api), ("etcd", store)) if each
+    )
+    user, has_password, password = (args.user or "").partition(":")
+    login = (user, password if has_password else getpass.getpass()) if user else None
+    return Target(" and ".join(names), api, store, login=login)
+
+
+def _saved(name: str) -> Outcome:
+    try:
+        return result.decode(input_files.read(Path(name)), name)
+    except OSError as error:
+        raise BadUsage(f"{name} cannot be read: {error.strerror}") from error
+
+
+def _as_in_baselines(step: Step, baselines: dict[str, Outcome]) -> Step:
+    """Give a step the key distribution that it had in the baseline, so that an older gate keeps its meaning."""
+    candidates = (step, plan.with_earlier_distribution(step))
+    return next((known for run in baselines.values() for known in candidates if run.result_of(known)), step)
+
+
+def _check_baseline(name: str, baseline: Outcome, steps: Sequence[Step]) -> None:
+    if not any(map(baseline.result_of, steps)):
+        has = "; ".join(str(each.step) for each in baseline.results if each.succeeded) or "no result"
+        raise BadUsage(f"{name} has nothing to compare with {steps[0]}. It has {has}")
+
+
+def _place(name: str | None, mark: re.Pattern[bytes]) -> Path | None:
+    if not name:
+        return None
+    try:
+        path = files.place(Path(name), mark)
+    except ClusterError as error:
+        raise BadUsage(str(error)) from error
+    if why := files.kept(Path(name), path):
+        print(why, file=sys.stderr)
+    return path
+
+
+def _allow_connections(count: int) -> None:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if count + SPARE_FILES > most:
+        raise BadUsage(f"{count:,} connections are too many for this shell's limit of {most:,} open files")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
+def _command_line() -> str:
+    """Return the command as it was typed, but without a password, since reports are passed around."""
+    words = sys.argv[1:]
+    hidden = (
+        word.partition(":")[0] if "--user" in (before, word.partition("=")[0]) else word
+        for before, word in zip(["", *words], words, strict=False)
+    )
+    return shlex.join(["balsa", *map(redacted, hidden)])

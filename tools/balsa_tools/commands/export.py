@@ -1,0 +1,216 @@
+"""`balsa export DIR`: write a cluster's diagnostic data into a directory, for a later review. Objects and events
+are left out while no API server answers. Secrets are always left out, and everything else is masked."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+import time
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import takewhile
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from balsa_certs.errors import CertsError
+from balsa_certs.files import keep_as_previous
+from balsa_certs.kubeconfig import KubeConfig
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.blocking import discovery
+from balsa_launcher import health
+from balsa_launcher.client import ApiClient, Refused
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import crash_loop
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_launcher.state import layout, spec_file
+from balsa_node.agent import ended_logs
+from balsa_tools.commands.hints import as_typed
+from balsa_tools.evidence import exported_secrets
+from balsa_tools.evidence.masked_objects import ObjectMask
+from balsa_tools.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
+from balsa_tools.past import journals, server
+
+POD_LOGS = ("logs/pods", "logs/ended")
+EVENTS = "events.txt"
+CONTENTS = ".exported"  # the files that were written, one a line
+_SECRETS = "secrets"
+METRICS = "metrics.k8s.io"
+LEFT_OUT = ("events.k8s.io",)  # this group serves the core group's events again
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "directory", type=Path, metavar="DIR", help="output directory, which may already exist"
+    )
+
+
+def run(args: Namespace) -> int:
+    home, spec = spec_file.existing()
+    if args.directory == Path("kubeconfig"):
+        note = "note: this exports logs; kind's `export kubeconfig` is `balsa kubeconfig --merge`"
+        print(as_typed(note), file=sys.stderr)
+    with Progress(sys.stdout, time.monotonic()).during("exporting"):
+        complaint = export(home, args.directory)
+    if complaint:
+        raise ClusterError(
+            f"wrote logs and the journal to {args.directory}, but not all objects: {complaint}"
+        )
+    what = "logs" if spec.is_store_only else "logs, events, objects and the journal"
+    print(f"wrote {what} to {args.directory}")
+    return 0
+
+
+def export(home: Home, directory: Path) -> str:
+    """Write a cluster's logs, processes, journal and objects into a directory, in place of an earlier export.
+    Return why objects are missing, or "". Raises ClusterError.
+    """
+    if layout.holds_cluster(Home(directory)) and not directory.samefile(home.root):
+        raise ClusterError(
+            f"{directory} holds another cluster, whose journal this would replace; name another one"
+        )
+    written: set[Path] = set()
+    previous_umask = os.umask(0o077)
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        _remove_previous(directory)
+        with (directory / CONTENTS).open("w", buffering=1) as contents:
+
+            def note(path: Path) -> Path:
+                if path not in written and path.is_file():
+                    print(f"{path} was there already, and is now {keep_as_previous(path)}", file=sys.stderr)
+                written.add(path)
+                print(path.relative_to(directory), file=contents)
+                return path
+
+            return _write(home, directory, note)
+    except (OSError, shutil.Error) as error:
+        raise ClusterError(f"cannot write to {directory}: {error}") from error
+    finally:
+        os.umask(previous_umask)
+
+
+def _write(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
+    """Write the files of an export, and return why objects are missing, or "". Raises OSError."""
+    _write_json(note(directory / "processes.json"), crash_loop.rows(home))
+    if spec_file.is_store_only(home):
+        _copy_logs(home.logs, directory / EXPORTED_PROCESSES, ObjectMask(()).process_log, note)
+        return ""
+    try:
+        lists, complaints = health.guarded(home, lambda: _fetch(home))
+    except (ClusterError, CertsError) as error:
+        lists, complaints = {}, [str(error)]
+    journals.flush(home)
+    values, has_all_secrets = exported_secrets.of_journal(home)
+    values.update(exported_secrets.of_objects(obj for found in lists.values() for obj in _objects(found)))
+    mask = ObjectMask(values)
+    _copy_logs(home.logs, directory / EXPORTED_PROCESSES, mask.process_log, note)
+    if lists.pop(_SECRETS, None) is not None or has_all_secrets:
+        for logs in (node / name for node in home.nodes.glob("*/") for name in POD_LOGS):
+            _copy_logs(logs, directory / EXPORTED_PODS, mask.container_log, note)
+    elif any(home.nodes.glob("*/logs/*/*")):
+        complaints.append(
+            "the pods' logs are left out, because the Secrets that they might reveal cannot be read"
+        )
+    journals.copy(home, Home(directory).journal, mask.object)
+    if lists:
+        _write_objects({name: _masked(found, mask) for name, found in lists.items()}, directory, note)
+    return "; ".join(complaints)
+
+
+def _remove_previous(directory: Path) -> None:
+    """Delete exactly the files that the last `balsa export` wrote into a directory, since they would be
+    mistaken for part of the new export."""
+    if not (directory / CONTENTS).exists():
+        return
+    server.end(Home(directory).past)  # it may still serve the previous journal
+    root = directory.resolve()
+    for name in (directory / CONTENTS).read_text().splitlines():
+        path = root / name
+        if path.parent.resolve().is_relative_to(root):
+            path.unlink(missing_ok=True)
+            for folder in takewhile(lambda each: each != root, path.parents):
+                with suppress(OSError):  # the folder is not empty
+                    folder.rmdir()
+
+
+def _copy_logs(
+    logs: Path, target: Path, mask: Callable[[bytes], bytes], note: Callable[[Path], Path]
+) -> None:
+    def copy(source: str, target: str) -> None:
+        with suppress(FileNotFoundError):  # the log's pod has just been deleted
+            data = Path(source).read_bytes()
+            note(Path(target)).write_bytes(data if Path(source).name == ended_logs.ABOUT else mask(data))
+
+    if logs.is_dir():
+        shutil.copytree(logs, target, dirs_exist_ok=True, copy_function=copy)
+        target.chmod(0o700)
+
+
+def _objects(found: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the objects of a list, with the kind that the items of built-in lists omit."""
+    kind = {"apiVersion": found["apiVersion"], "kind": found["kind"].removesuffix("List")}
+    return (kind | item for item in found["items"] or ())
+
+
+def _masked(found: dict[str, Any], mask: ObjectMask) -> dict[str, Any]:
+    return found | {"items": list(map(mask.object, _objects(found)))}
+
+
+def _write_objects(lists: dict[str, Any], directory: Path, note: Callable[[Path], Path]) -> None:
+    note(directory / EVENTS).write_text("".join(_lines(lists.pop("events", {}).get("items", []))))
+    (directory / "objects").mkdir(exist_ok=True)
+    for name, found in lists.items():
+        _write_json(note(directory / "objects" / f"{name}.json"), found)
+
+
+def _fetch(home: Home) -> tuple[dict[str, Any], list[str]]:
+    """Fetch the cluster's objects for `balsa export`. Return the non-empty lists and that of Secrets by
+    RESOURCE.GROUP, and a message for each that could not be read. Raises ClusterError."""
+    api, lists, complaints = ApiClient(KubeConfig.load(home.admin)), {}, []
+    left_out = set(LEFT_OUT)
+    for row in health.processes(home):
+        if row["component"] == "node" and health.absence(row):  # the API server would wait for it
+            left_out.add(METRICS)
+            complaints.append(f"{METRICS}: {row['name']} is {health.absence(row)}")
+
+    def read(path: str) -> dict[str, Any]:
+        try:
+            return api.find(path) or {}
+        except Refused as error:
+            complaints.append(f"{path}: {error}")
+            return {}
+
+    groups = [each for each in api.send("GET", "/apis")["groups"] if each["name"] not in left_out]
+    for version in ("v1", *(each["preferredVersion"]["groupVersion"] for each in groups)):
+        for kind in discovery.of_version(version, read(discovery.root(version))):
+            if "list" not in kind.verbs:
+                continue
+            name, found = f"{kind.resource}.{kind.group}".removesuffix("."), read(kind.path())
+            if found.get("items") or (found and name == _SECRETS):
+                lists[name] = found
+    return lists, complaints
+
+
+def _lines(events: list[dict[str, Any]]) -> Iterator[str]:
+    """Yield a line of text for each Kubernetes Event, the earliest first."""
+    for each in sorted(events, key=_event_timestamp):
+        about = each.get("involvedObject") or {}
+        kind, name = about.get("kind", ""), about.get("name", "")
+        where = f"{meta.namespace_of(each)} {kind}/{name}"
+        message = " ".join(str(each.get("message", "")).split())
+        yield f"{_event_timestamp(each)} {each.get('type')} {each.get('reason')} {where}: {message}\n"
+
+
+def _event_timestamp(event: dict[str, Any]) -> str:
+    return str(
+        event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp")
+    )
+
+
+def _write_json(path: Path, document: Any) -> None:
+    path.write_bytes(orjson.dumps(document, option=orjson.OPT_INDENT_2))

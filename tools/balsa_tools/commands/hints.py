@@ -1,0 +1,142 @@
+"""Spell the commands that messages suggest so that they work in the reader's shell.
+
+`make up` installs `balsa` into .venv, which is on nobody's PATH: a plain `balsa down` would be "command not found".
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import sys
+from functools import cache, partial
+from pathlib import Path
+
+from balsa_base.program import manual
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import HOME_VARIABLE, NAME_VARIABLE, Home
+from balsa_launcher.wording import CHANGING_KUBECTL, kubectl_for
+from balsa_tools.commands import COMMANDS, COMPONENT_NAMES, selection
+
+_NAMES = (*(command.name for command in COMMANDS), *COMPONENT_NAMES)
+# These patterns are compiled at their first use.
+_NAMED = rf"(?<![\w/.'\"-])(?<!usage: )balsa(?= ({'|'.join(_NAMES)})(?![\w-]))"
+_CHANGING_BALSA = (
+    r" (down|up)\b.* --(delete(?!-after)|cluster-reset|move-data)"
+    r"| (restore|revert|cloud rm|store (put|del|txn|compact|alarm disarm))\b"
+)
+_QUOTED_LINE = r"\s*\| "
+_OPEN_QUOTE = r"""(?<!\S)('[^']*|"(?!\$\()[^" ][^"]*)$"""
+_CLOSING_QUOTE = r"""['"](?!\w)"""
+_END_OF_COMMAND = r"[`;,)|]|&&| -- |\. |$"
+_OWN_SELECTION = r" --(name|all)\b"
+_ASSIGNED = rf"({HOME_VARIABLE}|{NAME_VARIABLE})=('[^']*'|\S)* $"
+# `run` and `test-operator` create a cluster of their own, and `join` is typed on another machine.
+_NOT_ABOUT_THIS_CLUSTER = (*selection.ABOUT_ALL, "run", "test-operator", "join")
+
+
+def as_typed(text: str, about: Home | None = None) -> str:
+    """Rewrite each `balsa COMMAND` in a message so that it works in the user's shell: with the program's path
+    if it is not on the PATH, and with the flag that names the current cluster if that is needed. An installed
+    Balsa also gives the full path of a page of its manual, since the user has no checkout.
+
+    A command of `balsa` or kubectl that changes data always names its cluster, so that it cannot hit another one,
+    whatever the directory and the variables are when it is pasted.
+
+    The user's own text stays as it is: a value in quotation marks, and a line of a log after `| `. Rewriting a
+    message twice changes nothing more. Pass `about` if the message is about another cluster."""
+    return _rewritten(text, about, is_spelled=True)
+
+
+def with_cluster_name(text: str) -> str:
+    """Rewrite a message with `as_typed` if the user has named a cluster. Otherwise rewrite only the commands that
+    change data."""
+    return _rewritten(text, None, is_spelled=bool(selection.chosen_name()))
+
+
+def _rewritten(text: str, about: Home | None, *, is_spelled: bool) -> str:
+    def rewritten(line: str) -> str:
+        line = re.sub(
+            _NAMED, partial(_spelled, about, is_spelled), manual.located(line) if is_spelled else line
+        )
+        return re.sub(CHANGING_KUBECTL, partial(_with_kubeconfig, about), line)
+
+    return "\n".join(line if re.match(_QUOTED_LINE, line) else rewritten(line) for line in text.split("\n"))
+
+
+def _spelled(about: Home | None, is_spelled: bool, found: re.Match[str]) -> str:
+    before, arguments = found.string[: found.start()], _arguments(found)
+    changes_data = any(re.match(_CHANGING_BALSA, each) for each in _chained(found))
+    if _is_quoted(found) or not (is_spelled or changes_data):
+        return found[0]
+    names_its_own = re.search(_ASSIGNED, before) or re.search(_OWN_SELECTION, arguments)
+    if names_its_own or not _is_about_a_cluster(arguments.split()):
+        return program()
+    name = about.name if about else selection.chosen_name()
+    if changes_data and not name and (home := about or _current()):
+        if not home.name:
+            return f"{home_assignment(home)} {program()}"
+        name = home.name
+    return f"{program()} --name {shlex.quote(name)}" if name else program()
+
+
+def _with_kubeconfig(about: Home | None, found: re.Match[str]) -> str:
+    names_its_own = re.search(r" --(kubeconfig|context)\b", _arguments(found))
+    if _is_quoted(found) or names_its_own or (home := about or _current()) is None:
+        return found[0]
+    return kubectl_for(home.kubeconfig)
+
+
+def _arguments(found: re.Match[str]) -> str:
+    return re.split(_END_OF_COMMAND, found.string[found.end() :], maxsplit=1)[0]
+
+
+def _chained(found: re.Match[str]) -> list[str]:
+    """Return the arguments of this `balsa` command, and of those that `&&` joins to it. If one of them changes
+    data, all have to mean the same cluster: a `save` must not save another one than a `down` deletes."""
+    chains: list[list[re.Match[str]]] = []
+    for command in re.finditer(_NAMED, found.string):
+        between = found.string[chains[-1][-1].end() : command.start()] if chains else ""
+        if not re.fullmatch(r"[^`;]*&& ", between):
+            chains.append([])
+        chains[-1].append(command)
+    own = next(chain for chain in chains if any(each.start() == found.start() for each in chain))
+    return list(map(_arguments, own))
+
+
+def _is_quoted(found: re.Match[str]) -> bool:
+    before, after = found.string[: found.start()], found.string[found.end() :]
+    return bool(re.search(_OPEN_QUOTE, before) and re.search(_CLOSING_QUOTE, after))
+
+
+def _current() -> Home | None:
+    try:
+        return Home.find()
+    except ClusterError:  # The message may be this very error.
+        return None
+
+
+def _is_about_a_cluster(words: list[str]) -> bool:
+    if words[0] == "store":  # `balsa store` with only flags runs a member
+        return len(words) > 1 and not words[1].startswith("-") and words[1] not in ("serve", "certs")
+    return words[0] not in (*_NOT_ABOUT_THIS_CLUSTER, *COMPONENT_NAMES)
+
+
+@cache
+def program() -> str:
+    """Return `balsa` if the shell finds this installation under that name, else its path."""
+    script = Path(sys.executable).with_name("balsa")
+    found = shutil.which("balsa")
+    if not script.exists() or (found and Path(found).samefile(script)):
+        return "balsa"
+    here = Path.cwd()
+    shown = script.relative_to(here) if script.is_relative_to(here) else script
+    return shlex.quote(os.fspath(shown))
+
+
+def home_assignment(home: Home) -> str:
+    """Return the shell assignment that points a command at this cluster."""
+    if home.name:
+        return f"{NAME_VARIABLE}={home.name}"
+    return f"{HOME_VARIABLE}={shlex.quote(str(home.root))}"

@@ -1,0 +1,140 @@
+"""Handles the balsa.yaml that `balsa up` finds by itself: which cluster it is for, and what the user must confirm
+first."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from balsa_launcher import settings
+from balsa_launcher.cluster_file.description import Description
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.home import DEFAULT_NAME, HOME_VARIABLE, NAME_VARIABLE, Home
+from balsa_launcher.state import project, project_link, spec_file
+from balsa_tools.commands.hints import as_typed, home_assignment
+
+
+def find() -> Path | None:
+    """Find the nearest balsa.yaml for `balsa up`, select the cluster that belongs to it, and return its path.
+    Return None if there is none. A cluster that was made without the file is not changed by it: if the user
+    has selected that cluster, return None, and otherwise raise ClusterError."""
+    if (file := project.nearest_file()) is None:
+        return None
+    shown, home = Path(os.path.relpath(file)), Home.resolve()
+    is_chosen = os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE) or _has_cluster(home)
+    if not is_chosen:
+        home = _home_for_file(shown)
+    if _has_cluster(home) and not project.is_made_from(home, file):
+        hint = f"to apply it from now on: balsa up -f {shlex.quote(str(shown))}"
+        if not is_chosen:
+            without = f"to start it as it is: {home_assignment(home)} balsa up"
+            raise ClusterError(f"the cluster in {home.root} was made without {shown}; {hint}; {without}")
+        print(as_typed(f"{shown} is not read, because this cluster was made without it; {hint}"))
+        return None
+    if not is_chosen and home.root != Home.resolve().root:
+        os.environ |= {NAME_VARIABLE: home.name} if home.name else {HOME_VARIABLE: str(home.root)}
+    print(f"using {shown}")
+    return shown
+
+
+def _has_cluster(home: Home) -> bool:
+    if project_link.original(home):
+        return False
+    return (
+        home.spec.exists() or home.role().has_joined or (home.stores.is_dir() and any(home.stores.iterdir()))
+    )
+
+
+def _home_for_file(file: Path) -> Home:
+    from balsa_launcher.cluster_file import reader
+
+    beside = Home(file.absolute().parent.resolve() / DEFAULT_NAME)
+    if _has_cluster(beside):
+        return beside
+    return Home.named(name) if (name := reader.read(file).name) else beside
+
+
+def accept(
+    home: Home, file: Path | None, described: Description, objects: Iterable[dict[str, Any]], must_ask: bool
+) -> tuple[Callable[[], None], Callable[[list[dict[str, Any]]], None]]:
+    """Ask the user to confirm the risks of a project's balsa.yaml, such as host mounts, and return two callbacks.
+
+    The first records the file and its accepted risks once the cluster runs. The second checks a Helm chart's
+    objects, as rendered against the running cluster, for further risks. Nothing is asked without `must_ask`: naming
+    the file with -f counts as confirmation. Raises ClusterError.
+    """
+    if file is None or file.name != project.FILE_NAME:
+        return lambda: None, lambda _: None
+    found, accepted = risks(described, objects), project.accepted(home)
+    if must_ask:
+        confirm(home, file, found)
+
+    def confirm_risks(rendered: list[dict[str, Any]]) -> None:
+        if more := [each for each in risks(described, rendered) if each not in found]:
+            if must_ask:
+                confirm(home, file, [each for each in more if each not in accepted])
+            found.extend(more)
+            project.record(home, file, found)
+
+    return partial(project.record, home, file, found), confirm_risks
+
+
+def risks(described: Description, objects: Iterable[dict[str, Any]]) -> list[str]:
+    """List the security risks of a cluster file and its objects, for the user to confirm: settings that reach
+    outside the cluster, extra flags of components, builds from outside the project or with secrets, and host
+    mounts. It changes nothing."""
+    chosen = described.chosen
+    found = settings.risks(chosen)
+    found += [
+        f"gives {name} the flag {flag}" for name, flags in chosen.get("flags", {}).items() for flag in flags
+    ]
+    found += [f"builds {each} from {each.context.resolve()}" for each in described.builds if each.reaches_out]
+    found += [
+        f"gives {it.source.resolve() if isinstance(it.source, Path) else f'${it.source}'} to the build of {each}"
+        for each in described.builds
+        for it in each.secrets
+    ]
+    found += [f"mounts {path} of this machine into pods" for each in objects for path in _host_paths(each)]
+    return list(dict.fromkeys(found))
+
+
+def _host_paths(value: Any) -> Iterator[str]:
+    if isinstance(value, dict):
+        for source in (value.get("hostPath"), value.get("local")):
+            if isinstance(source, dict) and isinstance(source.get("path"), str):
+                yield source["path"]
+    for each in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from _host_paths(each)
+
+
+def confirm(home: Home, file: Path, found: list[str]) -> None:
+    """Ask the user to confirm those security risks of a balsa.yaml that were not accepted before. Raises
+    ClusterError if the answer is no, or if there is no terminal to ask at."""
+    if accepted := [*project.accepted(home)]:  # the state directory is then the user's, not the repository's
+        accepted += _in_effect(home)
+    if not (new := [each for each in found if each not in accepted]):
+        return
+    # An accepted risk is stored as its text, so only what is shown can be reworded.
+    new = [
+        each.replace(" of this machine into pods", " into pods, from the node or this machine")
+        for each in new
+    ]
+    print(f"{file} reaches beyond the cluster. It", *(f"  {ascii(each)[1:-1]}" for each in new), sep="\n")
+    try:
+        answer = input("Go on? [y/N] ") if sys.stdin.isatty() else ""
+    except EOFError:
+        answer = ""
+    if answer.strip().lower() not in ("y", "yes"):
+        command = shlex.join(["balsa", "up", "-f", str(file)])
+        raise ClusterError(f"nothing was changed; to accept that without a question: {command}")
+
+
+def _in_effect(home: Home) -> list[str]:
+    """List the security risks of the settings that the cluster has already, which need no new confirmation."""
+    spec = spec_file.load(home)
+    return settings.risks({key: each.get(spec) for key, each in settings.by_key().items()}) if spec else []

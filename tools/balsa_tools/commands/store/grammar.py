@@ -1,0 +1,303 @@
+"""The arguments of `balsa store put` and its siblings. Keys and values keep their bytes."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from balsa_launcher.store_access import REQUEST_TIMEOUT_S
+from balsa_store.client import etcdctl_flags
+from balsa_tools.commands import STORE_PROGRAMS
+from balsa_tools.commands.store import endpoints, keys, leases, locks, members, transactions
+
+_INT64_END = 2**63
+_MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
+_ELECTION_TTL_S = 60
+
+
+def arguments(parser: ArgumentParser) -> None:
+    actions = parser.add_subparsers(dest="action", required=True, metavar="COMMAND", title="commands")
+    _put(_action(actions, "put", "write a key", keys.put, changes=True))
+    _get(_action(actions, "get", "read a key or a range of keys", keys.get))
+    _delete(_action(actions, "del", "delete a key or a range of keys", keys.delete, changes=True))
+    _watch(_action(actions, "watch", "print changes to keys, continuing through failovers", keys.watch))
+    _txn(
+        _action(actions, "txn", "run a transaction read from standard input", transactions.run, changes=True)
+    )
+    _lease(_group(actions, "lease", "grant, renew and revoke leases"))
+    _lock(
+        _action(
+            actions, "lock", "hold a lock until Ctrl-C, or while a command runs", locks.lock, changes=True
+        )
+    )
+    _elect(_action(actions, "elect", "take part in an election, or observe it", locks.elect, changes=True))
+    _compact(
+        _action(actions, "compact", "discard the history before a revision", keys.compact, alias="compaction")
+    )
+    _member(_group(actions, "member", "list the members"))
+    _endpoint(_group(actions, "endpoint", "show the status or the health of each endpoint"))
+    _alarm(_group(actions, "alarm", "list or disarm alarms"))
+    move = _action(actions, "move-leader", "transfer the leadership to another member", members.move_leader)
+    move.add_argument("successor", metavar="MEMBER", help="the new leader's name or hexadecimal ID")
+    for name, text in STORE_PROGRAMS.items():
+        actions.add_parser(name, help=text)
+    parser._action_groups.reverse()  # The help begins with the commands.
+    parser.epilog = (
+        "`balsa store COMMAND --help` shows the flags of a command. With only flags and no command, `balsa store` "
+        "runs a member; `balsa store serve --help` lists those flags."
+    )
+
+
+def _group(
+    actions: _SubParsersAction[ArgumentParser], name: str, text: str
+) -> _SubParsersAction[ArgumentParser]:
+    return actions.add_parser(name, help=text).add_subparsers(
+        dest=f"{name}_action", required=True, metavar="COMMAND"
+    )
+
+
+def _action(
+    actions: _SubParsersAction[ArgumentParser],
+    name: str,
+    text: str,
+    act: Callable[..., Awaitable[int | None]],
+    changes: bool = False,
+    alias: str = "",
+    has_table: bool = False,
+) -> ArgumentParser:
+    parser = actions.add_parser(
+        name,
+        help=text,
+        description=f"{text[0].upper()}{text[1:]}.",
+        allow_abbrev=False,
+        aliases=[alias] if alias else [],
+    )
+    parser.set_defaults(act=act, force=False, changes=changes, prepare=None, refuse=parser.error)
+    add = parser.add_argument
+    formats = ("simple", "json", "table") if has_table else ("simple", "json")
+    add("-w", "--write-out", choices=formats, default="simple", help="the output's format")
+    add("--hex", action="store_true", help="print keys and values as hexadecimal escapes")
+    if changes:
+        add("--force", action="store_true", help="allow changes to keys that Kubernetes owns")
+    _connection(parser)
+    return parser
+
+
+def _connection(parser: ArgumentParser) -> None:
+    group = parser.add_argument_group("connection")
+    add = group.add_argument
+    add("--member", default="", metavar="NAME", help="ask only this member, such as store-2")
+    add(
+        "--endpoints",
+        action="append",
+        metavar="URL,...",
+        help="use this store or etcd, not the current cluster's",
+    )
+    add("--cacert", default="", metavar="FILE", help="verify the servers with this certificate authority")
+    add("--cert", default="", metavar="FILE", help="present this client certificate")
+    add("--key", dest="key_file", default="", metavar="FILE", help="the private key of --cert")
+    add("--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user")
+    add("--password", default="", help="the password of --user")
+    etcdctl_flags.add(group, REQUEST_TIMEOUT_S)
+
+
+def _put(parser: ArgumentParser) -> None:
+    add = parser.add_argument
+    add("key", type=os.fsencode)
+    add("value", type=os.fsencode, nargs="?", help="default: the standard input")
+    add(
+        "--lease",
+        type=_lease_id,
+        default=0,
+        metavar="ID",
+        help="delete the key when this lease expires or is revoked",
+    )
+    add("--prev-kv", action="store_true", help="print the previous key and value")
+    add("--ignore-value", action="store_true", help="keep the key's value")
+    add("--ignore-lease", action="store_true", help="keep the key's lease")
+    parser.set_defaults(prepare=_read_value)
+
+
+def _read_value(args: Namespace) -> None:
+    if args.value is None and not args.ignore_value:
+        args.value = sys.stdin.buffer.read(_MAX_VALUE_BYTES + 1)
+        if not 0 < len(args.value) <= _MAX_VALUE_BYTES:
+            args.refuse("give a value, as an argument or as 1 byte to 10 MiB on the standard input")
+
+
+def _range(parser: ArgumentParser) -> None:
+    parser.add_argument("key", type=os.fsencode)
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("range_end", type=os.fsencode, nargs="?", help="the first key after the range")
+    add("--prefix", action="store_true", help="all keys that begin with the key")
+    add("--from-key", action="store_true", help="all keys greater than or equal to the key")
+
+
+def _get(parser: ArgumentParser) -> None:
+    _range(parser)
+    add = parser.add_argument
+    add(
+        "--consistency",
+        choices=("l", "s"),
+        default="l",
+        help="l for linearizable, or s for serializable, which may be stale",
+    )
+    add("--rev", type=_number, default=0, metavar="N", help="as of this revision")
+    add("--limit", type=_number, default=0, metavar="N", help="maximum number of keys")
+    add("--order", type=str.upper, choices=("ASCEND", "DESCEND"), help="sort order")
+    add(
+        "--sort-by",
+        type=str.upper,
+        choices=("CREATE", "KEY", "MODIFY", "VALUE", "VERSION"),
+        default="KEY",
+        help="field to sort by",
+    )
+    for field, verb in (("create", "created"), ("mod", "last modified")):
+        for bound, side in (("min", "or later"), ("max", "or earlier")):
+            add(
+                f"--{bound}-{field}-rev",
+                type=_number,
+                default=0,
+                metavar="N",
+                help=f"only keys {verb} at revision N {side}",
+            )
+    only = parser.add_mutually_exclusive_group().add_argument
+    only("--keys-only", action="store_true", help="leave the values out")
+    only("--print-value-only", action="store_true", help="leave the keys out")
+    only("--count-only", action="store_true", help="print only the number of keys")
+
+
+def _delete(parser: ArgumentParser) -> None:
+    _range(parser)
+    parser.add_argument("--prev-kv", action="store_true", help="print the deleted keys")
+    parser.add_argument(
+        "--range", action="store_true", help="ignored; accepted for compatibility with etcdctl"
+    )
+
+
+def _watch(parser: ArgumentParser) -> None:
+    _range(parser)
+    parser.add_argument("--rev", type=_number, default=0, metavar="N", help="begin at this revision")
+    parser.add_argument("--prev-kv", action="store_true", help="also print the previous key and value")
+    parser.set_defaults(runs_after_dashes=True, command=[])
+    parser.epilog = (
+        "`balsa store watch KEY -- COMMAND` runs the command for each change, with the variables ETCD_WATCH_KEY, "
+        "ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION."
+    )
+
+
+def _txn(parser: ArgumentParser) -> None:
+    parser.add_argument("-i", "--interactive", action="store_true", help="print a prompt before each section")
+    parser.epilog = (
+        'The input has three sections: comparisons such as `mod("key") > "0"`, the get, put and del requests for '
+        "success, and those for failure. Each section ends with an empty line."
+    )
+    requests = transactions.RequestParser(add_help=False)
+    actions = requests.add_subparsers(dest="action")
+    for name, add_arguments in (("put", _put), ("get", _get), ("del", _delete)):
+        add_arguments(actions.add_parser(name, add_help=False))
+    parser.set_defaults(prepare=partial(transactions.read, requests))
+
+
+def _lease(actions: _SubParsersAction[ArgumentParser]) -> None:
+    _action(actions, "grant", "create a lease", leases.grant).add_argument(
+        "ttl", type=_decimal, help="in seconds"
+    )
+    _action(actions, "list", "list all leases", leases.list_all)
+    revoke = _action(actions, "revoke", "revoke a lease, and delete its keys", leases.revoke, changes=True)
+    left = _action(actions, "timetolive", "print the time that a lease has left", leases.time_to_live)
+    left.add_argument("--keys", action="store_true", help="print its keys too")
+    renew = _action(actions, "keep-alive", "renew a lease until Ctrl-C", leases.keep_alive)
+    renew.add_argument("--once", action="store_true", help="renew it once")
+    for each in (revoke, left, renew):
+        each.add_argument("id", type=_lease_id, help="in hexadecimal, as grant prints it")
+
+
+def _lock(parser: ArgumentParser) -> None:
+    parser.add_argument("lock", type=os.fsencode, metavar="LOCK")
+    parser.set_defaults(proposal=b"")
+    parser.add_argument(
+        "command",
+        nargs="*",
+        help="command to run, with ETCD_LOCK_KEY and ETCD_LOCK_REV set; put -- before it if it has flags",
+    )
+    parser.add_argument(
+        "--ttl",
+        type=_number,
+        default=10,
+        metavar="SECONDS",
+        help="seconds until the lock is released if its holder dies",
+    )
+
+
+def _elect(parser: ArgumentParser) -> None:
+    parser.add_argument("lock", type=os.fsencode, metavar="ELECTION")
+    add = parser.add_mutually_exclusive_group(required=True).add_argument
+    add("proposal", type=os.fsencode, nargs="?", help="the value that observers see while this command leads")
+    add("-l", "--listen", action="store_true", help="print each leader instead of taking part")
+    parser.set_defaults(ttl=_ELECTION_TTL_S, command=[])
+
+
+def _compact(parser: ArgumentParser) -> None:
+    parser.add_argument("revision", type=_decimal)
+    parser.add_argument("--physical", action="store_true", help="wait until the space is freed")
+
+
+def _member(actions: _SubParsersAction[ArgumentParser]) -> None:
+    parser = _action(actions, "list", "list the members", members.list_all, has_table=True)
+    parser.add_argument(
+        "--consistency",
+        choices=("l", "s"),
+        default="l",
+        help="l for linearizable, or s for serializable, which works without a quorum",
+    )
+
+
+def _endpoint(actions: _SubParsersAction[ArgumentParser]) -> None:
+    for parser in (
+        _action(
+            actions,
+            "status",
+            "show the size and the Raft state of each endpoint",
+            endpoints.status,
+            has_table=True,
+        ),
+        _action(
+            actions,
+            "health",
+            "check that each endpoint has a quorum and no alarm",
+            endpoints.health,
+            has_table=True,
+        ),
+    ):
+        parser.add_argument(
+            "--cluster", action="store_true", help="ask every member, not only the given endpoints"
+        )
+
+
+def _alarm(actions: _SubParsersAction[ArgumentParser]) -> None:
+    _action(actions, "list", "list the alarms", members.list_alarms)
+    _action(actions, "disarm", "disarm all alarms", members.disarm)
+
+
+def _number(text: str) -> int:
+    number = _decimal(text)
+    if text.startswith("0") and number >= 8:
+        print(f"warning: {text} counts as {number}; etcdctl reads a leading 0 as octal", file=sys.stderr)
+    return number
+
+
+def _decimal(text: str) -> int:
+    if not text.isdecimal() or int(text) >= _INT64_END:
+        raise ArgumentTypeError(f"{text!r} is not a whole number from 0 to 2^63 - 1")
+    return int(text)
+
+
+def _lease_id(text: str) -> int:
+    if not re.fullmatch(r"[0-9a-fA-F]+", text) or int(text, 16) >= _INT64_END:
+        raise ArgumentTypeError(f"{text!r} is not the hexadecimal ID of a lease")
+    return int(text, 16)

@@ -1,0 +1,64 @@
+"""`balsa store lease`. Each command raises StoreError and ClusterError."""
+
+from __future__ import annotations
+
+import asyncio
+from argparse import Namespace
+from contextlib import suppress
+
+from balsa_store.client import LeaseNotFound, StoreClient, Unavailable
+from balsa_store.client.lease import RETRY_S
+from balsa_tools.commands.store.guard import Guard
+from balsa_tools.commands.store.output import show
+
+
+async def grant(store: StoreClient, args: Namespace, _: Guard) -> None:
+    lease = await store.lease_grant(args.ttl)
+    line = f"lease {lease.id:016x} granted with TTL({lease.ttl_s}s)"
+    show(args, {"ID": lease.id, "TTL": lease.ttl_s, "Error": ""}, [line])
+
+
+async def revoke(store: StoreClient, args: Namespace, guard: Guard) -> None:
+    for key in (await store.lease_time_to_live(args.id, keys=True)).keys if guard.prefix else ():
+        guard.check(key)
+    await store.lease_revoke(args.id)
+    show(args, {}, [f"lease {args.id:016x} revoked"])
+
+
+async def time_to_live(store: StoreClient, args: Namespace, _: Guard) -> None:
+    found = await store.lease_time_to_live(args.id, args.keys)
+    text = f"granted with TTL({found.granted_ttl_s}s), remaining({found.ttl_s}s)"
+    if args.keys:
+        text += f", attached keys([{b' '.join(found.keys).decode(errors='surrogateescape')}])"
+    document = {
+        "id": args.id,
+        "ttl": found.ttl_s,
+        "granted-ttl": found.granted_ttl_s,
+        "keys": found.keys or None,
+    }
+    show(args, document, [f"lease {args.id:016x} {text if found.granted_ttl_s else 'already expired'}"])
+
+
+async def list_all(store: StoreClient, args: Namespace, _: Guard) -> None:
+    ids = await store.leases()
+    lines = [f"found {len(ids)} leases", *(f"{each:016x}" for each in ids)]
+    show(args, {"leases": [{"id": each} for each in ids]}, lines)
+
+
+async def keep_alive(store: StoreClient, args: Namespace, _: Guard) -> None:
+    async def renew() -> int:
+        ttl_s = await store.lease_keep_alive(args.id)
+        show(args, {"ID": args.id, "TTL": ttl_s}, [f"lease {args.id:016x} keepalived with TTL({ttl_s})"])
+        return ttl_s
+
+    if args.once:
+        await renew()
+        return
+    with suppress(LeaseNotFound):
+        pause_s = await renew() / 3
+        while True:  # a lease outlasts an outage, so only the store can say that it has ended
+            await asyncio.sleep(pause_s)
+            pause_s = RETRY_S
+            with suppress(Unavailable):
+                pause_s = await renew() / 3
+    show(args, {"ID": args.id, "TTL": 0}, [f"lease {args.id:016x} expired or revoked."])

@@ -1,0 +1,216 @@
+"""Changes to objects from the page, with the user's own credentials: scale, restart, edit, delete and undo.
+
+Each has two steps. `propose` tries it as a dry run and returns the differences; `carry_out` writes just that,
+unless somebody has changed more than the object's status meanwhile. An undo is a change like any other.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import orjson
+import yaml
+
+from balsa_base.encodings import yaml_text
+from balsa_control_plane.api import meta
+from balsa_control_plane.api.errors import StatusError
+from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client.client import Client
+from balsa_control_plane.client.gvr import GVR
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle import builds
+from balsa_tools.dashboard import past
+from balsa_tools.past import revert
+
+T = TypeVar("T")
+
+_MAX_KEPT = 32  # proposals and undos; the oldest is forgotten
+_MAX_ATTEMPTS = 5  # a write is retried this often while a controller changes the status
+_MAX_DIFFERENCES = 200
+_MANAGER = "balsa-dashboard"
+_ROOT = re.compile(r"api/v1|apis/(?P<group>[a-z0-9][a-z0-9.-]*)/(?P<version>[a-z0-9]+)")
+_LOST = {
+    "Namespace": "All objects in it are deleted too. `balsa revert` brings them back, but not the data of volumes.",
+    "CustomResourceDefinition": "All objects of this kind are deleted too.",
+    "PersistentVolumeClaim": "The data of its volume may be deleted for good.",
+    "PersistentVolume": "Its data may be deleted for good.",
+}
+
+
+class BadEdit(ValueError):
+    """The page has sent an invalid edit."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    resource: GVR
+    namespace: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Proposal:
+    """An edit that awaits confirmation. None stands for an object that does not exist."""
+
+    place: _Place
+    seen: Object | None
+    wanted: Object | None
+
+
+class Edits:
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._proposals: dict[str, _Proposal] = {}
+        self._undos: dict[str, tuple[_Place, Object]] = {}
+
+    async def propose(self, asked: Mapping[str, Any]) -> Object:
+        """Dry-run an edit from the dashboard, and return its effect, its differences and the ID by which to carry
+        it out. Raises BadEdit, ClusterError, and the client's errors.
+        """
+        is_undo = asked.get("verb") == "undo"
+        place, earlier = (
+            _look_up_change(self._undos, str(asked.get("id"))) if is_undo else (_place(asked), None)
+        )
+        seen = await self._fetch_object(place)
+        if seen is None and not is_undo:
+            raise ClusterError("the object is not there any more")
+        if seen is not None and meta.is_deleting(seen):
+            raise ClusterError("the object is being deleted; wait until it is gone")
+        proposal = _Proposal(place, seen, _desired_object(asked, seen) if seen and not is_undo else earlier)
+        before, after = await self._write(proposal, dry_run=True)
+        differences = revert.changes(before, after) if before and after else []
+        return {
+            "id": _store_under_new_id(self._proposals, proposal),
+            "effect": "delete" if after is None else "create" if before is None else "update",
+            "differences": [past.sides(each) for each in differences[:_MAX_DIFFERENCES]],
+            "more": len(differences[_MAX_DIFFERENCES:]),
+            "warning": _warning_before_change(before, is_deletion=after is None) if before else "",
+        }
+
+    async def carry_out(self, id_: str) -> Object:
+        """Carry out the edit that `propose` has dry-run under this ID, at most once, and return the ID by
+        which it can be undone, or None if it cannot. Raises ClusterError, and the client's errors."""
+        proposal = _look_up_change(self._proposals, id_)
+        del self._proposals[id_]
+        before, after = await self._write(proposal, dry_run=False)
+        if before is None or (after is None and (before["kind"] in _LOST or meta.controller_of(before))):
+            return {"undo": None}
+        return {"undo": _store_under_new_id(self._undos, (proposal.place, before))}
+
+    async def _fetch_object(self, place: _Place) -> Object | None:
+        return await self._client.find(place.resource, place.name, place.namespace)
+
+    async def _write(self, proposal: _Proposal, *, dry_run: bool) -> tuple[Object | None, Object | None]:
+        """Send an edit from the dashboard to the API server, and return the object before and after. A
+        conflict is retried if only the status has changed, and otherwise raises ClusterError."""
+        present = proposal.seen
+        for _ in range(_MAX_ATTEMPTS):
+            try:
+                return present, await self._write_object(proposal.place, present, proposal.wanted, dry_run)
+            except StatusError as error:
+                if error.code != 409 or present is None:
+                    raise
+            if not revert.is_same(present, now := await self._fetch_object(proposal.place)):
+                break
+            present = now
+        raise ClusterError("nothing was written, since somebody else has just changed the object")
+
+    async def _write_object(
+        self, place: _Place, present: Object | None, wanted: Object | None, dry_run: bool
+    ) -> Object | None:
+        body: Object
+        if wanted is None:
+            assert present is not None
+            same = {name: present["metadata"][name] for name in ("uid", "resourceVersion")}
+            body = {
+                "preconditions": same,
+                "propagationPolicy": "Background",
+                "dryRun": ["All"] if dry_run else [],
+            }
+        else:
+            body = revert.replacement(wanted, present)
+        answer = await self._client.request(
+            "DELETE" if wanted is None else "PUT" if present else "POST",
+            place.resource.path(place.namespace, place.name if present else ""),
+            {"fieldManager": _MANAGER, "fieldValidation": "Strict", "dryRun": "All" if dry_run else ""},
+            orjson.dumps(body),
+            {"Content-Type": "application/json", "Accept": "application/json"},
+        )
+        return None if wanted is None else dict(orjson.loads(answer.body))
+
+
+def _place(asked: Mapping[str, Any]) -> _Place:
+    """Return the resource, namespace and name that an edit request names. Raises BadEdit unless that is one plain
+    object: a subresource such as `proxy` or `exec` would allow more than an edit.
+    """
+    root, resource, namespace, name = (
+        str(asked.get(each) or "") for each in ("root", "resource", "ns", "name")
+    )
+    found = _ROOT.fullmatch(root)
+    is_plain = re.fullmatch("[a-z0-9-]+", resource) and name and "/" not in namespace + name
+    if not found or not is_plain or {namespace, name} & {".", ".."}:
+        raise BadEdit("this names no object")
+    return _Place(
+        GVR(found["group"] or "", found["version"] or "v1", resource, bool(namespace)), namespace, name
+    )
+
+
+def _desired_object(asked: Mapping[str, Any], seen: Object) -> Object | None:
+    match asked.get("verb"):
+        case "delete":
+            return None
+        case "scale" if type(asked.get("replicas")) is int and 0 <= asked["replicas"] < 2**31:
+            return _merge_patch(seen, {"spec": {"replicas": asked["replicas"]}})
+        case "restart":
+            return _merge_patch(seen, builds.restart_patch())
+        case "edit":
+            return _parse_edited_yaml(str(asked.get("yaml")), seen)
+    raise BadEdit("expected scale with a whole number of replicas, restart, edit, delete or undo")
+
+
+def _merge_patch(obj: Object, patch: Object) -> Object:
+    changed = {
+        name: _merge_patch(obj.get(name) or {}, each) if isinstance(each, dict) else each
+        for name, each in patch.items()
+    }
+    return obj | changed
+
+
+def _parse_edited_yaml(text: str, seen: Object) -> Object:
+    try:
+        edited = yaml_text.load(text)
+    except yaml.YAMLError as error:
+        raise BadEdit(f"this is no YAML: {error}") from error
+    identity = (("apiVersion",), ("kind",), ("metadata", "name"), ("metadata", "namespace"))
+    is_object = isinstance(edited, dict) and isinstance(edited.get("metadata"), dict)
+    if not is_object or any(meta.nested(edited, *each) != meta.nested(seen, *each) for each in identity):
+        raise BadEdit("apiVersion, kind, name and namespace have to stay as they are")
+    if "spec" in seen and not isinstance(edited.get("spec"), dict):
+        raise BadEdit("spec has to be a mapping")
+    return dict(edited)
+
+
+def _warning_before_change(obj: Object, *, is_deletion: bool) -> str:
+    if is_deletion and obj["kind"] in _LOST:
+        return f"{_LOST[obj['kind']]} There is no undo."
+    if owner := meta.controller_of(obj):
+        does = "make another one" if is_deletion else "change it again"
+        return f"{owner['kind'].lower()}/{owner['name']} controls it, and may {does}."
+    return ""
+
+
+def _store_under_new_id(kept: dict[str, Any], value: object) -> str:
+    kept[id_ := secrets.token_urlsafe()] = value
+    if len(kept) > _MAX_KEPT:
+        del kept[next(iter(kept))]
+    return id_
+
+
+def _look_up_change(kept: Mapping[str, T], id_: str) -> T:
+    if id_ not in kept:
+        raise ClusterError("this change is not known any more; begin it again")
+    return kept[id_]

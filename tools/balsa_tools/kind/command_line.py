@@ -1,0 +1,278 @@
+"""kind's commands and flags, parsed by the rules of Go's cobra and pflag, and refused in their words. Pure.
+
+argparse differs where scripts notice: here a command's flag may stand before the command, a value may begin with a
+dash, and a switch takes `=false`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from balsa_base.encodings import durations
+from balsa_launcher.errors import ClusterError
+
+DEFAULT_NAME = "kind"
+_BOOLEANS = dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True)
+_BOOLEANS |= dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False)
+
+
+@dataclass(frozen=True, slots=True)
+class Flag:
+    """A flag. `type` is pflag's name for it; one of `strings` can be repeated, and takes commas."""
+
+    name: str
+    short: str
+    type: str
+    help: str
+
+    def __str__(self) -> str:
+        return f"-{self.short}, --{self.name}" if self.short else f"--{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A command, or a group of them. `check` says what is wrong with its arguments, or returns ""."""
+
+    name: str
+    help: str
+    own_flags: tuple[Flag, ...] = ()
+    commands: tuple[Command, ...] = ()
+    arguments: str = ""
+    check: Callable[[str, Sequence[str]], str] = lambda _path, _words: ""
+
+    @property
+    def flags(self) -> tuple[Flag, ...]:
+        return (*self.own_flags, *_GLOBAL)
+
+    def below(self, name: str) -> Command | None:
+        """Return the subcommand with this name."""
+        return next((each for each in self.commands if each.name == name), None)
+
+
+@dataclass(slots=True)
+class Invocation:
+    """A parsed command line. `path` is such as "kind get nodes", and `flags` has only those that were typed."""
+
+    path: str
+    command: Command
+    flags: dict[str, Any] = field(default_factory=dict)
+    arguments: list[str] = field(default_factory=list)
+
+
+def quoted(text: str) -> str:
+    """Quote a text as Go's %q does."""
+    return json.dumps(text, ensure_ascii=False)
+
+
+def _no_args(path: str, words: Sequence[str]) -> str:
+    return f"unknown command {quoted(words[0])} for {quoted(path)}" if words else ""
+
+
+def _max_one_arg(_: str, words: Sequence[str]) -> str:
+    return f"accepts at most 1 arg(s), received {len(words)}" if words[1:] else ""
+
+
+def _require_arguments(complaint: str) -> Callable[[str, Sequence[str]], str]:
+    return lambda _, words: "" if words else complaint
+
+
+_GLOBAL = (
+    Flag("help", "h", "bool", "show this help"),
+    Flag("quiet", "q", "bool", "print nothing to stderr, not even errors"),
+    Flag("verbosity", "v", "int32", "has no effect; `balsa logs` has the details"),
+)
+_NAME = Flag("name", "n", "string", f"name of the cluster (default: $KIND_CLUSTER_NAME, or {DEFAULT_NAME})")
+_KUBECONFIG = Flag("kubeconfig", "", "string", "file to change (default: $KUBECONFIG, or ~/.kube/config)")
+_INTERNAL = Flag("internal", "", "bool", "use the address at which pods reach the API server")
+_NODES = Flag("nodes", "", "strings", "nodes that need the images; all nodes get them")
+_OF_CREATE = (
+    _NAME,
+    Flag("config", "", "string", "kind configuration file, or - for standard input"),
+    Flag("image", "", "string", "node image, whose tag chooses the version of Kubernetes"),
+    Flag("retain", "", "bool", "has no effect; a start that fails always leaves its logs"),
+    Flag("wait", "", "duration", "has no effect; the command always waits until the nodes are Ready"),
+    _KUBECONFIG,
+)
+_OF_BUILD = tuple(
+    Flag(each, "", "string", "has no effect") for each in ("arch", "base-image", "image", "type")
+)
+_DELETE = (
+    Command("cluster", "delete a cluster with its data, if it exists", (_NAME, _KUBECONFIG), check=_no_args),
+    Command(
+        "clusters",
+        "delete several clusters",
+        (Flag("all", "A", "bool", "delete all clusters created by `balsa kind`"), _KUBECONFIG),
+        arguments="[NAME...]",
+    ),
+)
+_EXPORT = (
+    Command(
+        "kubeconfig", "switch kubectl's context to a cluster", (_NAME, _KUBECONFIG, _INTERNAL), check=_no_args
+    ),
+    Command("logs", "write logs and objects to a directory", (_NAME,), arguments="[DIR]", check=_max_one_arg),
+)
+_GET = (
+    Command("clusters", "list the clusters created by `balsa kind`", check=_no_args),
+    Command("kubeconfig", "print a cluster's kubeconfig", (_NAME, _INTERNAL), check=_no_args),
+    Command(
+        "nodes",
+        "list a cluster's nodes",
+        (_NAME, Flag("all-clusters", "A", "bool", "list the nodes of all clusters")),
+        check=_no_args,
+    ),
+)
+_LOAD = (
+    Command(
+        "docker-image",
+        "load images from Docker",
+        (_NAME, _NODES),
+        arguments="IMAGE...",
+        check=_require_arguments("a list of image names is required"),
+    ),
+    Command(
+        "image-archive",
+        "load images from `docker save` archives",
+        (_NAME, _NODES),
+        arguments="FILE...",
+        check=_require_arguments("name of image archive is required"),
+    ),
+)
+_SHELLS = tuple(Command(each, f"for {each}", check=_no_args) for each in ("bash", "fish", "zsh"))
+ROOT = Command(
+    "kind",
+    "run kind's commands, as `balsa kind`, on clusters whose nodes are processes and need no Docker",
+    (Flag("version", "", "bool", "print the version"),),
+    (
+        Command("build", "not available", commands=(Command("node-image", "not available", _OF_BUILD),)),
+        Command("completion", "print the script for Tab completion", commands=_SHELLS),
+        Command(
+            "create",
+            "create a cluster",
+            commands=(
+                Command(
+                    "cluster", "create a cluster, and make it the current context", _OF_CREATE, check=_no_args
+                ),
+            ),
+        ),
+        Command("delete", "delete clusters", commands=_DELETE),
+        Command("export", "export a kubeconfig or logs", commands=_EXPORT),
+        Command("get", "print clusters, nodes or a kubeconfig", commands=_GET),
+        Command("help", "show the help of a command", arguments="[COMMAND]"),
+        Command("load", "load images", commands=_LOAD),
+        Command("version", "print the kind version that Balsa emulates"),
+    ),
+)
+
+
+def parse(words: Sequence[str]) -> Invocation:
+    """Parse what is typed after `kind`. Raises ClusterError."""
+    found, rest = find(words)
+    if found.command is ROOT and (at := _first_word(ROOT, rest)) is not None:
+        raise ClusterError(_no_args(found.path, rest[at:]))
+    remaining = iter(rest)
+    for word in remaining:
+        if word == "--":
+            found.arguments += remaining
+        elif word.startswith("--"):
+            _parse_long_flag(found, word, remaining)
+        elif word.startswith("-") and word != "-":
+            _short_flags(found, word[1:], remaining)
+        else:
+            found.arguments.append(word)
+    if not found.flags.get("help") and (why := found.command.check(found.path, found.arguments)):
+        raise ClusterError(why)
+    return found
+
+
+def find(words: Sequence[str]) -> tuple[Invocation, list[str]]:
+    """Find the subcommand of `kind` that a command line names, such as `get nodes`. Return it with no flags
+    parsed yet, and the remaining words."""
+    path, command, rest = ROOT.name, ROOT, list(words)
+    while (at := _first_word(command, rest)) is not None and (inner := command.below(rest[at])):
+        path, command = f"{path} {rest.pop(at)}", inner
+    return Invocation(path, command), rest
+
+
+def is_quiet(words: Sequence[str]) -> bool:
+    """Tell whether a command line asks for silence, even if it cannot be parsed."""
+    try:
+        return bool(parse(words).flags.get("quiet"))
+    except ClusterError:
+        return "-q" in words or "--quiet" in words
+
+
+def _first_word(command: Command, words: Sequence[str]) -> int | None:
+    """Return the position of the first word that is no flag or value. An unknown flag is taken to have a value."""
+    switches = {name for each in command.flags if each.type == "bool" for name in str(each).split(", ")}
+    is_value = False
+    for at, word in enumerate(words):
+        if is_value:
+            is_value = False
+        elif word == "--":
+            break
+        elif word.startswith("-"):
+            is_value = "=" not in word and (word.startswith("--") or len(word) == 2) and word not in switches
+        elif word:
+            return at
+    return None
+
+
+def _parse_long_flag(found: Invocation, word: str, remaining: Iterator[str]) -> None:
+    name, equals, text = word[2:].partition("=")
+    if name[:1] in ("", "-"):
+        raise ClusterError(f"bad flag syntax: {word}")
+    if (flag := next((each for each in found.command.flags if each.name == name), None)) is None:
+        raise ClusterError(f"unknown flag: --{name}")
+    if not equals:
+        text = "true" if flag.type == "bool" else _next_value(remaining, word)
+    _store_flag_value(found, flag, text)
+
+
+def _short_flags(found: Invocation, letters: str, remaining: Iterator[str]) -> None:
+    """Parse flags of one letter, such as -qv3. The first that takes a value gets the rest of the word."""
+    while letters:
+        letter, rest, where = letters[0], letters[1:], f"'{letters[0]}' in -{letters}"
+        if (flag := next((each for each in found.command.flags if each.short == letter), None)) is None:
+            raise ClusterError(f"unknown shorthand flag: {where}")
+        if rest.startswith("=") and rest[1:]:
+            text, letters = rest[1:], ""
+        elif flag.type == "bool":
+            text, letters = "true", rest
+        else:
+            text, letters = rest or _next_value(remaining, where), ""
+        _store_flag_value(found, flag, text)
+
+
+def _next_value(remaining: Iterator[str], where: str) -> str:
+    if (text := next(remaining, None)) is None:
+        raise ClusterError(f"flag needs an argument: {where}")
+    return text
+
+
+def _store_flag_value(found: Invocation, flag: Flag, text: str) -> None:
+    try:
+        value = _convert(flag.type, text)
+    except ValueError as error:
+        raise ClusterError(f"invalid argument {quoted(text)} for {quoted(str(flag))} flag: {error}") from None
+    found.flags[flag.name] = [*found.flags.get(flag.name, ()), *value] if flag.type == "strings" else value
+
+
+def _convert(type_name: str, text: str) -> Any:
+    """Convert a flag's text to a value of the pflag type `type_name`, such as "bool" or "duration". Raises
+    ValueError."""
+    match type_name:
+        case "bool" if text not in _BOOLEANS:
+            raise ValueError(f"strconv.ParseBool: parsing {quoted(text)}: invalid syntax")
+        case "bool":
+            return _BOOLEANS[text]
+        case "int32" if not re.fullmatch(r"[+-]?[0-9]+", text):
+            raise ValueError(f"strconv.ParseInt: parsing {quoted(text)}: invalid syntax")
+        case "duration":
+            return durations.parse_ns(text)
+        case "strings":
+            return text.split(",") if text else []
+    return text

@@ -1,0 +1,233 @@
+"""Charts over time, and curves of one figure against another, with scales. Pure.
+
+Lines and bars are SVG that stretches to the page's width. Labels are HTML, so they keep their size on any screen.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from balsa_tools.report.markup import Markup, tag
+
+TIME_STEPS_S = (0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 7200, 14400)
+TIME_TICKS, VALUE_TICKS = 8, 4  # the most ticks on each axis
+LINE, AREA, BARS = "line", "area", "bars"
+_SIZE = 1000  # the width and height of the SVG's coordinate system
+
+
+def clock(seconds: float) -> str:
+    return f"{int(seconds // 60)}:{int(seconds % 60):02}"
+
+
+def number(value: float) -> str:
+    """Write a number with three significant digits, and all digits before the point."""
+    decimals = 0 if value >= 99.95 or not value else 1 if value >= 9.995 else 2
+    return f"{value:,.{decimals}f}"
+
+
+def duration(ms: float) -> str:
+    return f"{number(ms)} ms" if ms < 999.5 else f"{number(ms / 1000)} s"
+
+
+def duration_tick(ms: float) -> str:
+    return f"{ms:g} ms" if ms < 1000 else f"{ms / 1000:g} s"
+
+
+def number_tick(value: float) -> str:
+    return f"{value:,.10g}"
+
+
+@dataclass(frozen=True, slots=True)
+class Series:
+    """A line over time. Each point has a start, an end and a value, and the line breaks where the value is None.
+    `colour` is a CSS class.
+    """
+
+    name: str
+    colour: str
+    points: Sequence[tuple[float, float, float | None]]
+    shape: str = LINE
+
+
+@dataclass(frozen=True, slots=True)
+class Curve:
+    """A line through points, each with x, y and a label, joined in their order. `colour` is a CSS class."""
+
+    name: str
+    colour: str
+    points: Sequence[tuple[float, float, str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Band:
+    """A stretch of time, such as a fault or an outage. `kind` is a CSS class."""
+
+    kind: str
+    from_s: float
+    to_s: float
+    title: str
+    label: str = ""
+    link: str = ""
+
+
+class Scale:
+    """Round ticks that cover some values: from zero, or in powers of ten."""
+
+    def __init__(self, values: Sequence[float], is_log: bool = False) -> None:
+        positive = [each for each in values if each > 0] or [1.0]
+        self._is_log = is_log
+        if is_log:
+            low, high = math.floor(math.log10(min(positive))), math.ceil(math.log10(max(positive)))
+            self.ticks = [10.0**each for each in range(low, max(high, low + 1) + 1)]
+        else:
+            least = max(positive) / VALUE_TICKS
+            power = 10.0 ** math.floor(math.log10(least))
+            step = next(each * power for each in (1, 2, 2.5, 5, 10) if each * power >= least)
+            self.ticks = [each * step for each in range(math.ceil(max(positive) / step) + 1)]
+
+    def share(self, value: float) -> float:
+        """Return the position of a value on this scale, from 0 at its lowest tick to 1 at its highest."""
+        low, high = self.ticks[0], self.ticks[-1]
+        return math.log(max(value, low) / low) / math.log(high / low) if self._is_log else value / high
+
+
+class TimeAxis:
+    """Draws charts and lanes that share one axis of time."""
+
+    def __init__(self, length_s: float, ticks: int = TIME_TICKS) -> None:
+        self._length_s = max(length_s, 0.001)
+        step_s = next((each for each in TIME_STEPS_S if each * ticks >= length_s), TIME_STEPS_S[-1])
+        self._ticks_s = [each * step_s for each in range(int(length_s / step_s + 0.001) + 1)]
+
+    def chart(
+        self,
+        title: str,
+        series: Sequence[Series],
+        bands: Iterable[Band] = (),
+        tick: Callable[[float], str] = number_tick,
+        is_log: bool = False,
+    ) -> Markup:
+        """Draw series over time as a figure, with bands behind them."""
+        scale = Scale([value for each in series for _, _, value in each.points if value is not None], is_log)
+        drawing = _wrap_in_svg(title, (path for each in series for path in self._draw_series(each, scale)))
+        keys = legend((each.colour, each.name) for each in series if each.name and each.points)
+        plot = tag("div", *_draw_grid(scale, tick), *map(self.band, bands), drawing, class_="plot")
+        return tag("figure", tag("figcaption", tag("b", title), keys), plot)
+
+    def lane(self, name: str, things: Iterable[Markup]) -> Markup:
+        return tag("div", tag("span", name, class_="name", title=name), *things, class_="lane")
+
+    def band(self, band: Band) -> Markup:
+        """Draw a span of time as a bar at its place on the axis."""
+        width = (min(band.to_s, self._length_s) - band.from_s) / self._length_s
+        return tag(
+            "a" if band.link else "div",
+            *([tag("span", band.label)] if band.label else []),
+            class_=f"band {band.kind}",
+            style=f"{self.left(band.from_s)};width:{max(width, 0):.3%}",
+            title=band.title,
+            **({"href": band.link} if band.link else {}),
+        )
+
+    def labels(self, write: Callable[[float], str] | None = None) -> Markup:
+        """Draw the labels of the axis's ticks."""
+        write = write or (clock if self._length_s > 120 else "{:g} s".format)
+        return tag(
+            "div", *(tag("span", write(each), style=self.left(each)) for each in self._ticks_s), class_="axis"
+        )
+
+    def left(self, at_s: float) -> str:
+        return f"left:{at_s / self._length_s:.3%}"
+
+    def _draw_series(self, series: Series, scale: Scale) -> Iterable[Markup]:
+        def x(at_s: float) -> str:
+            return f"{min(at_s / self._length_s, 1) * _SIZE:.2f}"
+
+        def y(value: float | None) -> str:
+            return f"{(1 - scale.share(value or 0)) * _SIZE:.0f}"
+
+        if series.shape == BARS:
+            bars = (f"M{x(a)} {_SIZE}V{y(value)}H{x(b)}V{_SIZE}z" for a, b, value in series.points if value)
+            yield tag("path", d="".join(bars), class_=f"bars {series.colour}")
+            return
+        for is_known, group in itertools.groupby(series.points, lambda each: each[2] is not None):
+            if is_known and (run := list(group)):
+                start, end = x(run[0][0]), x(run[-1][1])
+                middles = "".join(f"L{x((a + b) / 2)} {y(value)}" for a, b, value in run)
+                line = f"M{start} {y(run[0][2])}{middles}H{end}"
+                if series.shape == AREA:
+                    yield tag("path", d=f"{line}V{_SIZE}H{start}z", class_=f"area {series.colour}")
+                yield tag("path", d=line, class_=f"line {series.colour}")
+
+
+def curves(title: str, drawn: Sequence[Curve], is_log: bool) -> Markup:
+    """Render an HTML chart of curves with rates on the x axis and durations in milliseconds on the y axis.
+    The points of the first curve have their labels beside them."""
+    across = Scale([x for each in drawn for x, _, _ in each.points])
+    up = Scale([y for each in drawn for _, y, _ in each.points], is_log)
+
+    def line(curve: Curve) -> Markup:
+        places = (
+            f"{across.share(x) * _SIZE:.0f} {(1 - up.share(y)) * _SIZE:.0f}" for x, y, _ in curve.points
+        )
+        return tag("path", d="M" + "L".join(places), class_=f"line {curve.colour}")
+
+    dots = (
+        tag(
+            "i",
+            *([tag("span", label)] if each is drawn[0] else []),
+            class_=f"dot {each.colour}",
+            style=f"left:{across.share(x):.2%};bottom:{up.share(y):.2%}",
+            title=f"{label}: {number(x)} per second, {duration(y)}",
+        )
+        for each in drawn
+        for x, y, label in each.points
+    )
+    keys = legend((each.colour, each.name) for each in drawn if len(drawn) > 1)
+    plot = tag(
+        "div", *_draw_grid(up, duration_tick), _wrap_in_svg(title, map(line, drawn)), *dots, class_="plot"
+    )
+    ticks = (tag("span", number_tick(each), style=f"left:{across.share(each):.2%}") for each in across.ticks)
+    caption = tag("figcaption", tag("b", title), keys)
+    return tag("figure", caption, plot, tag("div", *ticks, class_="axis"), class_="curves")
+
+
+def distributions(title: str, drawn: Sequence[tuple[str, str, Sequence[float]]]) -> Markup:
+    """Render the cumulative distribution of each sample, given as its name, its colour and durations in ms."""
+    across, up = Scale([ms for _, _, values in drawn for ms in values]), Scale([100])
+    lines, dots = [], []
+    for name, colour, values in drawn:
+        points = [(ms, across.share(ms), at / len(values)) for at, ms in enumerate(sorted(values), 1)]
+        steps = "".join(f"H{x * _SIZE:.0f}V{(1 - y) * _SIZE:.0f}" for _, x, y in points)
+        lines.append(tag("path", d=f"M{points[0][1] * _SIZE:.0f} {_SIZE}{steps}", class_=f"line {colour}"))
+        for ms, x, y in points:
+            place = f"left:{x:.2%};bottom:{y:.2%}"
+            dots.append(tag("i", class_=f"dot {colour}", style=place, title=f"{name}: {duration(ms)}"))
+    plot = tag("div", *_draw_grid(up, "{:g} %".format), _wrap_in_svg(title, lines), *dots, class_="plot")
+    ticks = (
+        tag("span", duration_tick(each), style=f"left:{across.share(each):.2%}") for each in across.ticks
+    )
+    caption = tag("figcaption", tag("b", title), legend((colour, name) for name, colour, _ in drawn))
+    return tag("figure", caption, plot, tag("div", *ticks, class_="axis"), class_="curves")
+
+
+def _draw_grid(scale: Scale, tick: Callable[[float], str]) -> list[Markup]:
+    return [
+        tag("div", tag("span", tick(each)), class_="grid", style=f"bottom:{scale.share(each):.2%}")
+        for each in scale.ticks
+    ]
+
+
+def _wrap_in_svg(title: str, paths: Iterable[Markup]) -> Markup:
+    box = f"0 0 {_SIZE} {_SIZE}"
+    return tag("svg", *paths, viewBox=box, preserveAspectRatio="none", role="img", aria_label=title)
+
+
+def legend(keys: Iterable[tuple[str, str]]) -> Markup:
+    """Render a chart's legend as HTML, from pairs of a colour's CSS class and a name."""
+    return tag(
+        "span", *(tag("span", tag("i", class_=colour), name) for colour, name in keys), class_="legend"
+    )

@@ -1,0 +1,53 @@
+"""Renders the result of a sweep as text for a terminal. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from textwrap import indent
+
+from balsa_tools.report.markup import printable
+from balsa_tools.sweep.outcome import Finding, Outcome
+
+SHOWN_DIFFERENCES, SHOWN_WRITES, SHOWN_LOG_LINES = 5, 12, 10
+_SHOWN_SIGNATURES = 12  # the report and the JSON list them all
+
+
+def lines(outcome: Outcome) -> Iterator[str]:
+    """Yield the lines of a sweep's report. Findings with the same cause are shown once, with a list of the
+    other faults that led to them.
+    """
+    yield outcome.headline
+    for first, *others in outcome.by_cause():
+        yield printable(f"✗ {first.headline}")
+        yield indent(details(first, SHOWN_WRITES, SHOWN_LOG_LINES), "  ")
+        if others:
+            yield printable(f"  also with: {', '.join(each.fault for each in others)}")
+        yield f"  again: {first.replay}"
+        accepting = dict.fromkeys(line for each in (first, *others) for line in each.signatures)
+        yield from (printable(f"  to accept: {each}") for each in list(accepting)[:_SHOWN_SIGNATURES])
+    yield from (printable(f"! {each}") for each in outcome.remarks())
+    yield from (f"note: {each}" for each in outcome.notes())
+    if outcome.unused_rights:
+        yield "rights that the operator never used:"
+        yield from (printable(f"  {each}") for each in outcome.unused_rights)
+
+
+def details(finding: Finding, most_writes: int = 0, most_log_lines: int = 0) -> str:
+    """Return the lines below a finding's headline: further differences, the operator's writes and its log."""
+    more = [f"and {each.text}" for each in finding.differences[1:]]
+    if len(more) > SHOWN_DIFFERENCES:
+        more[SHOWN_DIFFERENCES:] = [f"and {len(more) - SHOWN_DIFFERENCES} more"]
+    log = finding.log.splitlines()[-most_log_lines:]
+    return printable(
+        "\n".join(
+            [
+                *filter(None, [finding.mistake]),
+                *more,
+                *filter(None, [finding.precondition]),
+                f"seen after: {finding.step}",
+                "the last writes:",
+                *(f"  {each}" for each in finding.writes[-most_writes:]),
+                *(["the operator's log:", *(f"  {each}" for each in log)] if log else []),
+            ]
+        )
+    )
