@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from balsa_store.mvcc.messages import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 BATCH = 100

@@ -13,8 +13,8 @@ import pytest
 from balsa_store.api.gateway.json_encode import encode_header, encode_watch
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.service.messages import Header
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_store.watch.stream import Spec
 

@@ -48,7 +48,7 @@ from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 from balsa_store.raft.storage.wal import Wal
 from balsa_store.service import messages
 from balsa_store.state import machine
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from tests.store.raft.memory_disk import MemoryDisk
 
 DIRECTORY = Path("/data")

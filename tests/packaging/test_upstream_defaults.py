@@ -215,7 +215,7 @@ ETCD = """
     --snapshot-catchup-entries              5000  balsa_store.raft.config:RaftConfig.catch_up_entries
     period of compaction by revision          5m  balsa_store.member.housekeeping:REVISION_MODE_INTERVAL_S
     period of lease checkpoints               5m  balsa_store.lease.clock:CHECKPOINT_INTERVAL_S
-    period of lease expiry                   0.5  balsa_store.state.leases:EXPIRY_INTERVAL_S
+    period of lease expiry                   0.5  balsa_store.state.lease_keeper:EXPIRY_INTERVAL_S
     longest lease                     9000000000  balsa_store.lease.table:MAX_TTL_S
     lease of a lock's session                 1m  balsa_store.service.concurrency:DEFAULT_TTL_S
     progress of a learner to be promoted     0.9  balsa_store.raft.core.requests:PROMOTION_READY
@@ -247,7 +247,7 @@ PROMETHEUS = "0.005 0.01 0.025 0.05 0.1 0.25 0.5 1 2.5 5 10"
 DOUBLING = "0.001 0.002 0.004 0.008 0.016 0.032 0.064 0.128 0.256 0.512 1.024 2.048 4.096 8.192"
 BUCKETS = {
     "balsa_node.agent.metrics:SECONDS": PROMETHEUS,
-    "balsa_store.api.calls:BOUNDS_S": PROMETHEUS,
+    "balsa_store.api.call_metrics:BOUNDS_S": PROMETHEUS,
     "balsa_store.raft.network.measured:SYNC_BOUNDS_S": DOUBLING,
     "balsa_store.raft.network.measured:ROUND_TRIP_BOUNDS_S": " ".join(
         str(2**each / 10_000) for each in range(16)

@@ -13,7 +13,7 @@ from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.entry import Group, pack_commands
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
-from balsa_store.state import commands
+from balsa_store.state import log_commands
 
 _URLS = {"m1": ["https://127.0.0.1:1"], "m2": ["https://127.0.0.1:2"]}
 MEMBERS = Membership.initial(_URLS, "token")
@@ -21,7 +21,7 @@ MEMBERS = Membership.initial(_URLS, "token")
 
 def put(key: bytes) -> bytes:
     """Return the data of a log entry that writes a key."""
-    return pack_commands([Group(1, (1,), (commands.encode(PutRequest(key, b"")),))])
+    return pack_commands([Group(1, (1,), (log_commands.encode(PutRequest(key, b"")),))])
 
 
 def write_log(directory: Path, entries: Sequence[tuple[bytes, int]], commit: int = 1, term: int = 0) -> None:

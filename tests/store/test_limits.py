@@ -26,7 +26,7 @@ from balsa_store.mvcc import snapshot as key_snapshot
 from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.raft import codec, config, stretch
 from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
-from balsa_store.service import cluster, service, service_parts, watch_session
+from balsa_store.service import membership, service, service_parts, watch_session
 from balsa_store.watch import stream
 from tests.store.limits_page import figures, misfits
 
@@ -39,7 +39,7 @@ PROMISED = {
     ],
     "Total data size": [service_parts.QUOTA_BYTES],
     "Store request size": [service_parts.MAX_REQUEST_BYTES],
-    "Total size of the members' peer URLs": [cluster.MAX_URL_BYTES],
+    "Total size of the members' peer URLs": [membership.MAX_URL_BYTES],
     "Operations per transaction": [MAX_TXN_OPS],
 }
 

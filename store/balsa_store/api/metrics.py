@@ -17,7 +17,7 @@ from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
 
 from balsa_base.program.histogram import Histogram
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.http.http1 import Server
 from balsa_store.raft.interface import Role
 from balsa_store.raft.network.measured import MeasuredDisk, PeerStats

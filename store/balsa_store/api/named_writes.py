@@ -18,7 +18,7 @@ import msgspec
 
 from balsa_base.program import logs
 from balsa_store.api import long_answers
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.client import channel_codec as codec
 from balsa_store.data_version import NAMED_WRITES
 from balsa_store.errors import BadRequest, SessionExpired, Unimplemented
@@ -27,7 +27,7 @@ from balsa_store.mvcc.errors import RequestError
 from balsa_store.raft.interface import Role
 from balsa_store.service.methods import full_name
 from balsa_store.service.service import StoreService
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 from balsa_store.state.machine import LeaseResult
 

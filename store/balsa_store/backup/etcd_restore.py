@@ -18,8 +18,8 @@ from balsa_store.mvcc.index import TO_THE_END
 from balsa_store.mvcc.messages import Record
 from balsa_store.mvcc.snapshot import Damaged, rebuild
 from balsa_store.mvcc.store import FIRST_REVISION
-from balsa_store.state.commands import AlarmType
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
+from balsa_store.state.log_commands import AlarmType
 from balsa_store.state.machine import StoreMachine
 from balsa_store.state.machine_snapshot import Alarm
 

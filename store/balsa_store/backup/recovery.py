@@ -23,7 +23,7 @@ from balsa_store.raft.storage.directory import lock_directory
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.entry import Kind, after_changes, unpack_commands
 from balsa_store.raft.storage.wal import Entry
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 _DIVERGED = "member/diverged"  # empty, so that a full disk has room for it

@@ -1,6 +1,6 @@
 """One member as a process: its flags, its start, its listeners and its end.
 
-the process     main, housekeeping, endings, rescue
+the process     main, housekeeping, exit_statuses, rescue
 configuration   flags, etcd_flags, config_file, lone_member
 a first start   join, rejoin, new_cluster
 listeners       frontends, metrics_listener

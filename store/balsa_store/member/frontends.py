@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 from balsa_base.transport import tls_layer
 from balsa_certs.client_certificates import trust_anchor
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.channel.connection import ChannelConnection
 from balsa_store.api.gateway.json_gateway import JsonGateway
 from balsa_store.api.gateway.json_streams import JsonStreams

@@ -26,7 +26,7 @@ from balsa_base.program.scratch import ScratchSpace
 from balsa_certs.errors import CertsError
 from balsa_certs.tls import Reloader, client_context, server_context, trust_bundle
 from balsa_store.api import named_writes
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.grpc.listener import offer
 from balsa_store.api.http.http1 import Server
 from balsa_store.api.metrics import Metrics
@@ -42,7 +42,7 @@ from balsa_store.member import (
     rejoin,
     rescue,
 )
-from balsa_store.member.endings import fatal
+from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.frontends import Frontends
 from balsa_store.member.join import ask_cluster, join_context
 from balsa_store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
@@ -56,7 +56,7 @@ from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.hash_check import HashCheck, is_only_in_memory
 from balsa_store.service.service import VERSION, StoreService
 from balsa_store.service.service_parts import Limits
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 STOP_GRACE_S = 2.0

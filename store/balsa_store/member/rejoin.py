@@ -24,7 +24,7 @@ from balsa_base.program.process import FatalError
 from balsa_store.auth.errors import UserNotFound
 from balsa_store.client import MemberInfo, PermissionDenied, StoreClient, StoreError
 from balsa_store.member import flags
-from balsa_store.member.endings import fatal
+from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.join import join_context
 from balsa_store.raft.errors import Forgotten, NewerFormat, StorageError
 from balsa_store.raft.interface import Engine, RaftError, Role

@@ -4,5 +4,5 @@ keys           service, service_parts, methods, messages, quota, quota_guard
 watches        watch_session, watch_admission, leader_check
 leases         lease_calls, keep_alive, concurrency (locks and elections)
 users          auth, auth_messages, guests
-the cluster    cluster, downgrade, hash_check
+the cluster    membership, downgrade, hash_check
 """

@@ -13,7 +13,7 @@ import re
 from balsa_store.errors import DowngradeInProcess, DowngradeRefused, WrongVersionFormat
 from balsa_store.service.messages import DowngradeRequest, DowngradeResponse
 from balsa_store.service.service import CLUSTER_VERSION, StoreService
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 
 _VERSION = re.compile(r"(\d{1,19})\.(\d{1,19})(\.\d+)?(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
 

@@ -23,7 +23,7 @@ from balsa_store.mvcc.messages import DeleteRangeRequest, Operation, PutRequest,
 from balsa_store.service.auth import MAX_ATTEMPTS, AuthService
 from balsa_store.service.messages import LeasesResponse, LeaseTimeToLiveResponse
 from balsa_store.service.service import StoreService
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state.machine import LeaseResult
 
 # The store chooses IDs up to this one for other clients, and higher IDs for guests.

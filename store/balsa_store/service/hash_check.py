@@ -29,7 +29,7 @@ from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import Differs, StorageError
 from balsa_store.raft.interface import Member, Role
 from balsa_store.service.service import StoreService
-from balsa_store.state.commands import SetAlarm
+from balsa_store.state.log_commands import SetAlarm
 from balsa_store.state.machine import StoreMachine
 
 INTERVAL_S = 3600.0

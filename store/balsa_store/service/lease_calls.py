@@ -23,7 +23,7 @@ from balsa_store.service.messages import (
     LeaseTimeToLiveResponse,
 )
 from balsa_store.service.service_parts import Service
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 from balsa_store.state.machine import LeaseResult
 

@@ -12,7 +12,7 @@ import msgspec
 
 from balsa_store.mvcc.messages import Int64, Request
 from balsa_store.raft.interface import Member
-from balsa_store.state.commands import AlarmType
+from balsa_store.state.log_commands import AlarmType
 
 UInt64 = Annotated[int, msgspec.Meta(ge=0)]
 

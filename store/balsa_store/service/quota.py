@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES
 from balsa_store.mvcc.messages import PutRequest, RequestOp, TxnRequest
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 
 _LEASE_BYTES = 64  # etcd's estimate
 

@@ -11,7 +11,7 @@ from balsa_store import data_version
 from balsa_store.mvcc.errors import NoSpace, RequestError
 from balsa_store.service import quota
 from balsa_store.service.service_parts import Service
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 
 

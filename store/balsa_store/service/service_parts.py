@@ -11,8 +11,8 @@ from balsa_base.program.histogram import Histogram, exponential
 from balsa_store.mvcc.slices import Steps
 from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.service.auth import AuthService
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.version_switch import Switcher
 
 MAX_REQUEST_BYTES = 3 * 512 * 1024  # 1.5 MiB, etcd's default

@@ -42,7 +42,7 @@ from balsa_store.mvcc.slices import Steps
 from balsa_store.mvcc.store import MvccStore
 from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.raft.interface import Loading
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import machine_snapshot
 from balsa_store.state.machine_snapshot import Alarm, MachineView
 from balsa_store.state.sessions import SessionTable

@@ -20,7 +20,7 @@ from balsa_store.auth.table import AuthTable
 from balsa_store.lease.table import Lease, LeaseTable
 from balsa_store.mvcc import snapshot
 from balsa_store.mvcc.store import MvccStore
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state.sessions import Session, SessionTable
 
 LEASES_PER_CHUNK = 1000

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from balsa_store.data_version import CONDITIONS_VERSION, Capability
 from balsa_store.raft.interface import Engine
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state.machine import StoreMachine
 
 

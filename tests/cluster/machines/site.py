@@ -49,7 +49,7 @@ from balsa_node.network.overlay import probe
 from balsa_store.cli import snapshot_command
 from balsa_store.client import MemberInfo, StoreClient, StoreError
 from balsa_store.raft import membership
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_tools import cli
 from balsa_tools.commands import hints

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any
 
 from balsa_store.api import named_writes
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.channel.connection import ChannelConnection
 from balsa_store.api.gateway.json_gateway import JsonGateway
 from balsa_store.api.gateway.json_streams import JsonStreams
@@ -26,7 +26,7 @@ from balsa_store.api.http.http1_parser import Request
 from balsa_store.client import channel_frames
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.service import StoreService
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.engine import SimEngine
 from tests.sim.store.event_loop import WorldLoop

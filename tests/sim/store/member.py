@@ -27,8 +27,8 @@ from balsa_store.raft.membership import Change, Membership, Operation
 from balsa_store.raft.network.greeting import Verdict
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotWriter
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.sim.store.disk import PowerLoss, SimDisk
 from tests.sim.store.engine import SimEngine

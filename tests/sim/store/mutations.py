@@ -47,9 +47,9 @@ from balsa_store.raft.storage.log import RESTORED_INDEX, RaftLog
 from balsa_store.raft.storage.record import Kind, Record, pack_batch, pack_header
 from balsa_store.raft.storage.snapshot import SnapshotStore
 from balsa_store.raft.storage.wal import Wal
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.sessions import SessionTable
 from balsa_store.watch.hub import WatchHub
 

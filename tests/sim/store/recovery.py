@@ -23,7 +23,7 @@ from balsa_store.raft.storage.log import RESTORED_INDEX, RESTORED_TERM
 from balsa_store.raft.storage.record import FRAME_BYTES, HEADER_BYTES, Kind
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 from balsa_store.raft.storage.wal import segment_numbers, segment_path
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.sim.store.cluster import LIMITS, Cluster
 from tests.sim.store.disk import PowerLoss, SimDisk

@@ -9,7 +9,7 @@ from typing import Any
 from balsa_store.data_version import LATEST_VERSION
 from balsa_store.raft.interface import Member, NotLeader, RaftError, RaftStatus, Role, StateMachine
 from balsa_store.service.service import StoreService
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 MEMBER_ID = 1

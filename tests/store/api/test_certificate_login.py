@@ -11,7 +11,7 @@ from balsa_store.auth.passwords import hash_password
 from balsa_store.client import PermissionDenied, StoreError
 from balsa_store.client.login import Login
 from balsa_store.member import config_file
-from balsa_store.state import commands
+from balsa_store.state import log_commands
 from tests.store.members import running_cluster
 from tests.support.waiting import eventually
 
@@ -30,7 +30,7 @@ async def enable_authentication(cluster, role="app"):
         m.UserAdd("guest", hash_password("secret")),
         m.Enable(),
     ):
-        result = await cluster.members[0].engine.propose(commands.encode(command))
+        result = await cluster.members[0].engine.propose(log_commands.encode(command))
         assert not isinstance(result, Exception), result
 
 

@@ -23,8 +23,8 @@ from balsa_store.mvcc.errors import KeyNotFound
 from balsa_store.mvcc.slices import finished
 from balsa_store.service import watch_session
 from balsa_store.service.service import StoreService
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_store.watch import hub
 from balsa_store.watch.stream import Spec

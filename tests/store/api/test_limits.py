@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from balsa_base.transport import http2_frames as f
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.gateway import json_gateway, json_streams
 from balsa_store.api.gateway.json_gateway import JsonGateway
 from balsa_store.api.gateway.json_streams import JsonStreams, Messages
@@ -22,7 +22,7 @@ from balsa_store.errors import BadRequest, TooManyLeases, TooManyRequests
 from balsa_store.service import lease_calls
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.service import StoreService
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_store.watch import hub as watch_hub
 from balsa_store.watch.stream import Spec

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from balsa_store.api import named_writes
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.client import Compare, Op
 from balsa_store.client import channel_codec as codec
 from balsa_store.data_version import PROTOCOL_VERSION, SESSIONS_VERSION
@@ -18,9 +18,9 @@ from balsa_store.errors import BadRequest, SessionExpired, Unimplemented
 from balsa_store.mvcc.messages import CompactionRequest
 from balsa_store.raft.interface import ReadTimeout, Role
 from balsa_store.service.service import StoreService
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import sessions
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.support.waiting import eventually
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from balsa_store.mvcc.messages import CompactionRequest, PutRequest
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 RECORDED = Path(__file__).with_name("recorded") / "version-4.json"

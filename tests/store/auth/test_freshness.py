@@ -16,8 +16,8 @@ from balsa_store.service.auth import Token, TokenKeeper
 from balsa_store.service.methods import METHODS
 from balsa_store.service.service import StoreService
 from balsa_store.service.watch_session import WatchSession
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 

@@ -18,8 +18,8 @@ from balsa_store.mvcc.messages import PutRequest
 from balsa_store.raft import ReadTimeout
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.auth_messages import AUTH
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.auth.test_table import table
 from tests.store.service.test_service import Fixture

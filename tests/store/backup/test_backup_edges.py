@@ -15,8 +15,8 @@ from balsa_store.lease.table import MAX_TTL_S
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.interface import Member, RaftStatus, Role
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 LOWEST, HIGHEST, HIGHEST_MEMBER = -(2**63), 2**63 - 1, 2**64 - 1

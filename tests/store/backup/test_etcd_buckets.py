@@ -13,8 +13,8 @@ from balsa_store.backup import etcd_buckets, etcd_restore
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.interface import Member, RaftStatus, Role
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 
 MEMBERS = (Member(0xA, "m1", ("p",), ("c",)), Member(0xB, "m2", ("q",), (), is_learner=True))

@@ -19,7 +19,7 @@ from balsa_store.raft.errors import NewerFormat
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.snapshot import SnapshotMeta
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from tests.store.members import client_context_of, running_cluster
 from tests.store.raft.scripted import commands, learner_added
 from tests.store.raft.simulated import small, url

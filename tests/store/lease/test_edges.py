@@ -5,7 +5,7 @@ import pytest
 from balsa_store.lease import clock
 from balsa_store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
 from balsa_store.lease.table import MAX_TTL_S, Lease, LeaseTable
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 
 
 def test_a_lease_has_its_keys_until_they_are_detached_and_one_that_is_gone_has_none():

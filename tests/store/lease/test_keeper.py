@@ -7,8 +7,8 @@ import pytest
 from balsa_store.data_version import CONDITIONS_VERSION, SESSIONS_VERSION
 from balsa_store.lease.clock import CHECKPOINT_INTERVAL_S
 from balsa_store.raft.interface import OutcomeUnknown
-from balsa_store.state import commands as c
-from balsa_store.state.leases import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 from tests.support.virtual_time import now
@@ -148,7 +148,7 @@ async def test_a_late_checkpoint_or_expiry_leaves_a_lease_alone_that_has_changed
 
 
 async def test_many_leases_are_checkpointed_in_several_commands(member, monkeypatch):
-    monkeypatch.setattr("balsa_store.state.leases._LEASES_PER_CHECKPOINT", 2)
+    monkeypatch.setattr("balsa_store.state.lease_keeper._LEASES_PER_CHECKPOINT", 2)
     member.lead()
     await member.grant(1000, 1001, 1002)
     await asyncio.sleep(CHECKPOINT_INTERVAL_S + 5)
@@ -220,7 +220,7 @@ async def test_the_expiries_that_are_left_from_an_earlier_term_are_dropped(membe
         member.lead()
         return propose(command)
 
-    monkeypatch.setattr("balsa_store.state.leases.MAX_EXPIRIES_IN_FLIGHT", 1)
+    monkeypatch.setattr("balsa_store.state.lease_keeper.MAX_EXPIRIES_IN_FLIGHT", 1)
     member.lead()
     await member.grant(30, 31)
     await asyncio.sleep(5)

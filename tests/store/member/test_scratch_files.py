@@ -12,8 +12,8 @@ from balsa_store.member import housekeeping
 from balsa_store.mvcc import slices
 from balsa_store.mvcc.cold import ColdRecord
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store import scratch_files
 from tests.store.scratch_files import FILE_BYTES, Ended, tend

@@ -8,7 +8,7 @@ import pytest
 
 from balsa_store.errors import RequestError
 from balsa_store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
-from balsa_store.service.cluster import ClusterService
+from balsa_store.service.membership import ClusterService
 from tests.store.raft.cluster import Cluster
 from tests.support.ports import free_port
 from tests.support.virtual_time import now

@@ -21,7 +21,7 @@ from balsa_store.member.frontends import Frontends
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.raft.core.applier import Applier
 from balsa_store.service.auth import TokenKeeper
-from balsa_store.state.commands import encode
+from balsa_store.state.log_commands import encode
 from tests.store.api.grpc.peer import Peer, Refused
 from tests.store.members import Cluster, Member, client_context_of, running_cluster
 from tests.store.tls_files import TlsFiles

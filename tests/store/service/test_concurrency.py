@@ -15,7 +15,7 @@ from balsa_store.mvcc.messages import CompactionRequest, RangeRequest
 from balsa_store.service.auth import Token, TokenKeeper
 from balsa_store.service.concurrency import Concurrency, LeaderKey, NoElectionLeader, NotElected
 from balsa_store.service.service import StoreService
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 from tests.support.virtual_time import now

@@ -11,7 +11,7 @@ from balsa_store.mvcc.errors import RequestError
 from balsa_store.service.downgrade import downgrade, parse
 from balsa_store.service.messages import DowngradeAction, DowngradeRequest
 from balsa_store.service.service import StoreService
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 

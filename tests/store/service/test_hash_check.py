@@ -13,7 +13,7 @@ from balsa_store.mvcc.messages import PutRequest
 from balsa_store.raft.repair import exchange
 from balsa_store.service import hash_check
 from balsa_store.service.hash_check import Verdict, evaluate
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.members import client_context_of, running_cluster
 from tests.support.waiting import eventually

@@ -12,7 +12,7 @@ from balsa_store.errors import NoLeader, TimedOut
 from balsa_store.raft.interface import OutcomeUnknown
 from balsa_store.service.keep_alive import renewals
 from balsa_store.service.leader_check import LEADER_CHECK_S, LEADERLESS_S
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from tests.store.api.doubles import instant_service
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

@@ -20,8 +20,8 @@ from balsa_store.raft import interface as raft
 from balsa_store.service import messages as m
 from balsa_store.service.service import StoreService
 from balsa_store.service.service_parts import Limits
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import MEMBER_ID, InstantEngine
 

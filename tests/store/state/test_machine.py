@@ -9,8 +9,8 @@ from balsa_store.lease.table import Lease
 from balsa_store.mvcc import errors as kv_errors
 from balsa_store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from balsa_store.mvcc.snapshot import CHUNK_BYTES, Damaged
-from balsa_store.state import commands as c
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state import log_commands as c
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_store.state.machine_snapshot import LEASES_PER_CHUNK, _lease_groups
 from balsa_store.watch.stream import Spec

@@ -12,7 +12,7 @@ from balsa_store.backup.etcd_buckets import REVISION, EtcdView
 from balsa_store.bbolt.writer import Entry, Source
 from balsa_store.mvcc.errors import Compacted
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 

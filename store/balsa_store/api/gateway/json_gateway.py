@@ -18,7 +18,7 @@ import orjson
 
 from balsa_base.program import logs
 from balsa_store.api import long_answers, named_writes
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.gateway import json_auth
 from balsa_store.api.gateway import json_encode as encode
 from balsa_store.api.gateway.json_names import decode

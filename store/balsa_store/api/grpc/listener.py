@@ -15,7 +15,7 @@ from typing import cast
 
 from balsa_base.transport import tcp_keepalive
 from balsa_base.transport.http2_frames import PREFACE
-from balsa_store.api.calls import Calls
+from balsa_store.api.call_metrics import Calls
 from balsa_store.api.grpc import streams
 from balsa_store.api.grpc.auth_rows import MAY_BLOCK
 from balsa_store.api.grpc.call import Answer, Call

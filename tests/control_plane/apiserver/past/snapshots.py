@@ -8,7 +8,7 @@ from pathlib import Path
 from balsa_store.backup import snapshot_file
 from balsa_store.backup.etcd_buckets import EtcdView
 from balsa_store.mvcc.messages import DeleteRangeRequest, PutRequest
-from balsa_store.state.leases import LeaseKeeper
+from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import InstantEngine
 

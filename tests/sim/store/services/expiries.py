@@ -9,7 +9,7 @@ from __future__ import annotations
 from balsa_store.lease.clock import LeaseClock
 from balsa_store.raft import RaftNode
 from balsa_store.raft.interface import Role
-from balsa_store.state import commands
+from balsa_store.state import log_commands
 from tests.sim.cluster.process import Process, now
 from tests.sim.store.services.members import Members
 
@@ -33,8 +33,8 @@ def check(members: Members) -> None:
 
     def check_and_propose(engine: RaftNode, command: bytes, *arguments, **options):
         if command and was_deposed.get(now.process):
-            decoded = commands.decode(command)
-            if isinstance(decoded, commands.ExpireIfUnchanged | commands.LeaseExpire):
+            decoded = log_commands.decode(command)
+            if isinstance(decoded, log_commands.ExpireIfUnchanged | log_commands.LeaseExpire):
                 detail = f"{now.process.name} proposes to expire lease {decoded.id}"
                 members.journal.violate("a deposed leader expires no lease", detail)
         return propose(engine, command, *arguments, **options)

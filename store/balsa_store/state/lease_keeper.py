@@ -22,7 +22,7 @@ from balsa_store.data_version import LEASE_STAMPS
 from balsa_store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
 from balsa_store.lease.table import Lease, LeaseTable
 from balsa_store.raft.interface import Engine, RaftError
-from balsa_store.state import commands as c
+from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 
 EXPIRY_INTERVAL_S = 0.5  # As in etcd, a lease expires at most this long after its deadline.
