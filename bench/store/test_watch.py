@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from balsa_store.api.gateway.json_encode import encode_header, encode_watch
+from balsa_store.api.gateway.encode import encode_header, encode_watch
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.service.messages import Header
 from balsa_store.state import log_commands as c

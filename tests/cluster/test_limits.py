@@ -13,7 +13,7 @@ from balsa_launcher.lifecycle import crash_loop, up
 from balsa_launcher.state import relocation, roster
 from balsa_launcher.supervisor import log_rotation
 from balsa_node.network.links import MTU_BYTES
-from balsa_store.service.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
+from balsa_store.service.limits import MAX_REQUEST_BYTES, QUOTA_BYTES
 from balsa_tools.bench import key_space
 from balsa_tools.chaos import probes
 from balsa_tools.log_view import lines

@@ -36,7 +36,7 @@ from balsa_control_plane.client.streams.spdy import frames, headers, session
 from balsa_control_plane.journal import encoder, format, writer
 from balsa_store.client import pages
 from balsa_store.client.client import REQUEST_TIMEOUT_S
-from balsa_store.service.service_parts import MAX_REQUEST_BYTES
+from balsa_store.service.limits import MAX_REQUEST_BYTES
 from tests.store.limits_page import figures, misfits
 
 JOURNAL = writer.Bounds()

@@ -24,12 +24,11 @@ from balsa_base.transport.http_syntax import ProtocolError as BadResponse
 from balsa_control_plane.api import protobuf
 from balsa_control_plane.apiserver.http1.requests import RequestReader
 from balsa_node.dns import foreign, wire
-from balsa_store.api.gateway.json_names import decode as decode_json
+from balsa_store.api.gateway.names import decode as decode_json
 from balsa_store.api.grpc.connection import MAX_STREAMS, Connection
 from balsa_store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest, literal
-from balsa_store.api.grpc.protobuf import _numbers, read
 from balsa_store.api.grpc.unary import UNARY
-from balsa_store.api.http.http1_parser import RequestParser
+from balsa_store.api.http.parser import RequestParser
 from balsa_store.backup.etcd_buckets import EtcdView
 from balsa_store.backup.etcd_restore import restore
 from balsa_store.bbolt.pages import BadFile
@@ -40,6 +39,7 @@ from balsa_store.data_version import LATEST_VERSION
 from balsa_store.errors import BadRequest
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.snapshot import Damaged
+from balsa_store.protobuf.reader import _numbers, read
 from balsa_store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode
 from balsa_store.raft.errors import ProtocolError, StorageError
 from balsa_store.raft.interface import RaftStatus, Role

@@ -18,7 +18,7 @@ from balsa_base.transport import (
 )
 from balsa_store.api.channel import connection as channel
 from balsa_store.api.grpc import call, connection, server
-from balsa_store.api.http import http1_parser
+from balsa_store.api.http import parser
 from balsa_store.backup import snapshot_file
 from balsa_store.bbolt import pages, writer
 from balsa_store.client import channel_frames, transport
@@ -26,7 +26,7 @@ from balsa_store.mvcc import snapshot as key_snapshot
 from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.raft import codec, config, stretch
 from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
-from balsa_store.service import membership, service, service_parts, watch_session
+from balsa_store.service import limits, membership, service, watch_session
 from balsa_store.watch import stream
 from tests.store.limits_page import figures, misfits
 
@@ -37,8 +37,8 @@ PROMISED = {
         config.ELECTION_TIMEOUT_S * stretch.MOST_STRETCH,
         service.Limits().request_timeout_s,
     ],
-    "Total data size": [service_parts.QUOTA_BYTES],
-    "Store request size": [service_parts.MAX_REQUEST_BYTES],
+    "Total data size": [limits.QUOTA_BYTES],
+    "Store request size": [limits.MAX_REQUEST_BYTES],
     "Total size of the members' peer URLs": [membership.MAX_URL_BYTES],
     "Operations per transaction": [MAX_TXN_OPS],
 }
@@ -49,7 +49,7 @@ def test_the_page_of_limits_is_true(what: str) -> None:
     assert figures(what) == PROMISED[what]
 
 
-REQUEST = service_parts.MAX_REQUEST_BYTES
+REQUEST = limits.MAX_REQUEST_BYTES
 NESTED = {
     "a request by gRPC": [
         REQUEST,
@@ -65,7 +65,7 @@ NESTED = {
         watch_session.FRAGMENT_BYTES,
         server.QUEUE_BYTES,
     ],
-    "a request in base64": [REQUEST * 4 // 3, http1_parser.MAX_BODY_BYTES],
+    "a request in base64": [REQUEST * 4 // 3, parser.MAX_BODY_BYTES],
     "a call on a channel": [channel_frames.MAX_CALL_BYTES, REQUEST],
     "calls of one client": [transport.MAX_IN_FLIGHT, channel.MAX_IN_FLIGHT, RAFT.in_flight],
     "a command on its way to the log": [
@@ -88,7 +88,7 @@ NESTED = {
         snapshot.MAX_META_BYTES,
         snapshot.SYNC_EVERY_BYTES,
         snapshot.CUT_BYTES,
-        service_parts.QUOTA_BYTES,
+        limits.QUOTA_BYTES,
     ],
     "a snapshot on its way to a client": [
         pages.PAGE_BYTES,
@@ -140,4 +140,4 @@ def test_what_one_layer_lets_pass_fits_into_the_next(way: str) -> None:
 
 def test_the_log_is_written_in_whole_blocks() -> None:
     sizes = [segment_file.BUFFER_BYTES, segment_file.ZEROS_BYTES, disk.BULK_BYTES, RAFT.segment_bytes]
-    assert [each for each in sizes if each % 4096 or not 4096 <= each <= service_parts.QUOTA_BYTES] == []
+    assert [each for each in sizes if each % 4096 or not 4096 <= each <= limits.QUOTA_BYTES] == []

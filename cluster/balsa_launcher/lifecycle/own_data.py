@@ -79,7 +79,7 @@ class OwnData:
     def fit_under_quota(self, new: list[Record], quota_bytes: int, used_bytes: int = 0) -> list[Record]:
         """Return the `new` keys if a store has room for them. Otherwise drop them, because a full store refuses the
         writes of all its clients. As in etcd's flag, a quota of 0 is the default, and a negative quota is off."""
-        from balsa_store.service.service_parts import (
+        from balsa_store.service.limits import (
             QUOTA_BYTES,  # `balsa save` does without this slow import.
         )
 

@@ -11,7 +11,7 @@ from typing import TypeGuard
 from msgspec.structs import astuple
 
 from balsa_base.encodings.protobuf import BYTES, number_field, varint
-from balsa_store.api.gateway import json_encode
+from balsa_store.api.gateway import encode as json_encode
 from balsa_store.api.grpc import responses
 from balsa_store.client import channel_codec
 from balsa_store.client import types as t

@@ -18,7 +18,7 @@ from prometheus_client.registry import Collector
 
 from balsa_base.program.histogram import Histogram
 from balsa_store.api.call_metrics import Calls
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.http.server import Server
 from balsa_store.raft.interface import Role
 from balsa_store.raft.network.measured import MeasuredDisk, PeerStats
 from balsa_store.service.service import CLUSTER_VERSION, VERSION, StoreService

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs
 
 import orjson
 
-from balsa_store.api.http.http1 import Response
+from balsa_store.api.http.server import Response
 from balsa_store.api.metrics import Metrics
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import RangeRequest

@@ -8,7 +8,6 @@ from typing import Annotated
 import msgspec
 
 from balsa_base.encodings.protobuf import Malformed
-from balsa_store.api.grpc.protobuf import declare, read
 from balsa_store.auth import messages as auth
 from balsa_store.auth.table import AuthTable
 from balsa_store.backup.etcd_buckets import NUMBER, REVISION, TOMBSTONE
@@ -18,6 +17,7 @@ from balsa_store.mvcc.index import TO_THE_END
 from balsa_store.mvcc.messages import Record
 from balsa_store.mvcc.snapshot import Damaged, rebuild
 from balsa_store.mvcc.store import FIRST_REVISION
+from balsa_store.protobuf.reader import declare, read
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.log_commands import AlarmType
 from balsa_store.state.machine import StoreMachine

@@ -21,7 +21,7 @@ from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.raft.storage.directory import has_log, is_newly_restored
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.service import hash_check
-from balsa_store.service.service_parts import MAX_REQUEST_BYTES, QUOTA_BYTES
+from balsa_store.service.limits import MAX_REQUEST_BYTES, QUOTA_BYTES
 
 # These are the verbosities of etcd's levels. Errors are always logged, since one of them says why a member exits.
 _LOG_LEVELS = {"debug": 4, "info": 2, "warn": -1, "error": -2, "panic": -2, "fatal": -2}

@@ -22,15 +22,15 @@ from balsa_base.transport import tls_layer
 from balsa_certs.client_certificates import trust_anchor
 from balsa_store.api.call_metrics import Calls
 from balsa_store.api.channel.connection import ChannelConnection
-from balsa_store.api.gateway.json_gateway import JsonGateway
-from balsa_store.api.gateway.json_streams import JsonStreams
+from balsa_store.api.gateway.routes import JsonGateway
+from balsa_store.api.gateway.streams import JsonStreams
 from balsa_store.api.grpc.listener import (
     FIRST_BYTES_TIMEOUT_S,
     GrpcMethods,
     PlainProtocolSelector,
     ProtocolSelector,
 )
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.http.server import Server
 from balsa_store.api.probes import Probes
 from balsa_store.auth.reserved import ReservedKeys
 from balsa_store.client import channel_frames

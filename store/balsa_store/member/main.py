@@ -25,10 +25,10 @@ from balsa_base.program.process import FatalError, Lifecycle
 from balsa_base.program.scratch import ScratchSpace
 from balsa_certs.errors import CertsError
 from balsa_certs.tls import Reloader, client_context, server_context, trust_bundle
-from balsa_store.api import named_writes
 from balsa_store.api.call_metrics import Calls
+from balsa_store.api.channel import named_writes
 from balsa_store.api.grpc.listener import offer
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.http.server import Server
 from balsa_store.api.metrics import Metrics
 from balsa_store.api.probes import Probes
 from balsa_store.backup import etcd_directory, recovery
@@ -54,8 +54,8 @@ from balsa_store.raft.storage import power_loss
 from balsa_store.raft.storage.packed_entries import BlockFiles
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.hash_check import HashCheck, is_only_in_memory
+from balsa_store.service.limits import Limits
 from balsa_store.service.service import VERSION, StoreService
-from balsa_store.service.service_parts import Limits
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 

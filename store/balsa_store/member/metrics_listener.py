@@ -12,8 +12,8 @@ from balsa_base.program.process import FatalError
 from balsa_base.transport import tls_layer
 from balsa_certs.errors import CertsError
 from balsa_certs.tls import Reloader, server_context
-from balsa_store.api.http.http1 import Response, Server, Stream
-from balsa_store.api.http.http1_parser import Request
+from balsa_store.api.http.parser import Request
+from balsa_store.api.http.server import Response, Server, Stream
 from balsa_store.api.probes import Probes
 from balsa_store.member import housekeeping
 from balsa_store.member.flags import ListenAddress

@@ -18,11 +18,11 @@ from balsa_store.errors import (
 from balsa_store.lease.table import MAX_LEASES, MAX_TTL_S
 from balsa_store.mvcc import slices
 from balsa_store.mvcc.errors import LeaseTtlTooLarge
+from balsa_store.service.limits import Service
 from balsa_store.service.messages import (
     LeasesResponse,
     LeaseTimeToLiveResponse,
 )
-from balsa_store.service.service_parts import Service
 from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 from balsa_store.state.machine import LeaseResult

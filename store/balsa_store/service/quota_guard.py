@@ -10,7 +10,7 @@ from balsa_base.program.ticks import POLL_S, tick
 from balsa_store import data_version
 from balsa_store.mvcc.errors import NoSpace, RequestError
 from balsa_store.service import quota
-from balsa_store.service.service_parts import Service
+from balsa_store.service.limits import Service
 from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 

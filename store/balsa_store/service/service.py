@@ -58,6 +58,7 @@ from balsa_store.mvcc.txn import MAX_NESTING, MAX_TXN_OPS, check_delete, check_p
 from balsa_store.raft.interface import Engine, RaftError, RaftStatus, Role
 from balsa_store.service import lease_calls, quota, quota_guard
 from balsa_store.service.auth import MAX_ATTEMPTS, MAX_PASSWORD_CHECKS, AuthService, Token
+from balsa_store.service.limits import Counters, Limits
 from balsa_store.service.membership import ClusterService
 from balsa_store.service.messages import (
     AlarmMember,
@@ -69,7 +70,6 @@ from balsa_store.service.messages import (
     LeaseTimeToLiveResponse,
     StatusResponse,
 )
-from balsa_store.service.service_parts import Counters, Limits
 from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
 from balsa_store.state.lease_keeper import LeaseKeeper

@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 from balsa_base.program import overload
 from balsa_base.transport import tls_layer
-from balsa_store.api import named_writes
+from balsa_store.api.channel import named_writes
 from balsa_store.client import endpoints, failover
 from balsa_store.service import lease_calls
 from balsa_store.state import sessions

@@ -16,13 +16,13 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from balsa_store.api import named_writes
 from balsa_store.api.call_metrics import Calls
+from balsa_store.api.channel import named_writes
 from balsa_store.api.channel.connection import ChannelConnection
-from balsa_store.api.gateway.json_gateway import JsonGateway
-from balsa_store.api.gateway.json_streams import JsonStreams
-from balsa_store.api.http.http1 import Response, Server
-from balsa_store.api.http.http1_parser import Request
+from balsa_store.api.gateway.routes import JsonGateway
+from balsa_store.api.gateway.streams import JsonStreams
+from balsa_store.api.http.parser import Request
+from balsa_store.api.http.server import Response, Server
 from balsa_store.client import channel_frames
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.service import StoreService

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 import tests.sim.store.disk as sim_disk
 import tests.sim.store.member as sim_member
-from balsa_store.api import named_writes
+from balsa_store.api.channel import named_writes
 from balsa_store.client import failover
 from balsa_store.client.errors import OutcomeUnknown, SessionExpired
 from balsa_store.client.fence import Fence

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 
 from balsa_base.transport.http_syntax import BadMessage
-from balsa_store.api.http.http1_parser import Body, EndOfBody, Event, Request, RequestParser
+from balsa_store.api.http.parser import Body, EndOfBody, Event, Request, RequestParser
 
 STREAMS = frozenset({b"/stream"})
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_store.api.gateway import json_encode
+from balsa_store.api.gateway import encode
 from balsa_store.mvcc import messages as kv
 from balsa_store.raft.interface import Member
 
@@ -66,7 +66,7 @@ def body(encoded: bytes) -> dict:
     ids=range(6),
 )
 def test_keys_and_values(response, expected: dict) -> None:
-    assert body(json_encode.encode_kv(HEADER, response)) == expected
+    assert body(encode.encode_kv(HEADER, response)) == expected
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_keys_and_values(response, expected: dict) -> None:
     ],
 )
 def test_other_answers(name: str, fields: dict, expected: dict) -> None:
-    assert body(getattr(json_encode, f"encode_{name}")(HEADER, SimpleNamespace(**fields))) == expected
+    assert body(getattr(encode, f"encode_{name}")(HEADER, SimpleNamespace(**fields))) == expected
 
 
 def watched(**fields) -> SimpleNamespace:
@@ -109,7 +109,7 @@ def test_the_end_of_a_watch() -> None:
         "compact_revision": "5",
         "cancel_reason": 'a "b"',
     }
-    assert list(map(body, json_encode.encode_watch_lines(HEADER, response, 1))) == [expected]
+    assert list(map(body, encode.encode_watch_lines(HEADER, response, 1))) == [expected]
 
 
 def test_events_with_and_without_their_predecessor_and_in_fragments() -> None:
@@ -122,7 +122,7 @@ def test_events_with_and_without_their_predecessor_and_in_fragments() -> None:
         return list(
             map(
                 body,
-                json_encode.encode_watch_lines(
+                encode.encode_watch_lines(
                     HEADER, watched(batch=batch, may_fragment=may_fragment), size_bytes
                 ),
             )

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsa_store.api.gateway.json_messages import MessageSplitter
+from balsa_store.api.gateway.messages import MessageSplitter
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsa_store.api.gateway.json_names import decode
+from balsa_store.api.gateway.names import decode
 from balsa_store.errors import BadRequest
 from balsa_store.mvcc.messages import Compare, PutRequest, RangeRequest, Request, TxnRequest
 from balsa_store.service import messages as m

@@ -11,9 +11,9 @@ import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
 from balsa_store.api import long_answers
-from balsa_store.api.gateway import json_encode, json_streams
+from balsa_store.api.gateway import encode, streams
 from balsa_store.api.grpc import responses
-from balsa_store.api.http import http1
+from balsa_store.api.http import server
 from balsa_store.backup import snapshot_file
 from balsa_store.client import channel_codec, channel_frames
 from balsa_store.client.types import PutOp
@@ -182,7 +182,7 @@ def test_long_answers_read_as_short_ones_do(machine) -> None:
     ):
         assert long_answers.is_long(answer)
         assert b"".join(finished(long_answers.as_protobuf(b"head", answer))) == responses.kv(b"head", answer)
-        assert b"".join(finished(long_answers.as_json(b"{}", answer))) == json_encode.encode_kv(b"{}", answer)
+        assert b"".join(finished(long_answers.as_json(b"{}", answer))) == encode.encode_kv(b"{}", answer)
         packed = b"".join(finished(long_answers.as_msgpack(answer)))
         assert channel_codec.decode_result(packed) == channel_codec.result(answer)
         for encoding in (partial(long_answers.as_protobuf, b""), partial(long_answers.as_json, b"{}")):
@@ -207,8 +207,8 @@ async def over_a_channel(cluster, *requests: kv.RangeRequest) -> list:
 async def test_long_answers_and_batches_reach_clients(in_process, tmp_path, tls, monkeypatch) -> None:
     monkeypatch.setattr(watch_session.fragments, "__defaults__", (150,))
     monkeypatch.setattr(watch_session, "WRITE_BYTES", 100)
-    monkeypatch.setattr(http1, "_WRITE_BYTES", 200)
-    monkeypatch.setattr(json_streams, "_WHOLE_LINE_BYTES", 200)
+    monkeypatch.setattr(server, "_WRITE_BYTES", 200)
+    monkeypatch.setattr(streams, "_WHOLE_LINE_BYTES", 200)
     monkeypatch.setattr("balsa_base.transport.frames._PIECES_AT_ONCE", 2)
     span = {"key": b("k"), "range_end": b("l")}
     async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:

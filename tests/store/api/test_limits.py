@@ -12,12 +12,13 @@ import pytest
 
 from balsa_base.transport import http2_frames as f
 from balsa_store.api.call_metrics import Calls
-from balsa_store.api.gateway import json_gateway, json_streams
-from balsa_store.api.gateway.json_gateway import JsonGateway
-from balsa_store.api.gateway.json_streams import JsonStreams, Messages
+from balsa_store.api.gateway import routes
+from balsa_store.api.gateway import streams as json_streams
+from balsa_store.api.gateway.routes import JsonGateway
+from balsa_store.api.gateway.streams import JsonStreams, Messages
 from balsa_store.api.grpc import watch as grpc_watch
-from balsa_store.api.http.http1 import Response, Server, Stream
-from balsa_store.api.http.http1_parser import Request as HttpRequest
+from balsa_store.api.http.parser import Request as HttpRequest
+from balsa_store.api.http.server import Response, Server, Stream
 from balsa_store.errors import BadRequest, TooManyLeases, TooManyRequests
 from balsa_store.service import lease_calls
 from balsa_store.service.auth import TokenKeeper
@@ -104,7 +105,7 @@ async def test_requests_at_the_json_gateway(service: StoreService, monkeypatch: 
     gateway = JsonGateway(service, TokenKeeper(lambda: 0.0), probes, {}, Calls())
     request = HttpRequest(b"POST", b"/v3/kv/range", {}, b'{"key":"YQ=="}')
     assert (await gateway.handle(request)).status == 200
-    monkeypatch.setattr(json_gateway, "MAX_IN_FLIGHT", 0)
+    monkeypatch.setattr(routes, "MAX_IN_FLIGHT", 0)
     refused = await gateway.handle(request)
     assert (refused.status, b"etcdserver: too many requests" in refused.body) == (429, True)
 

@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from balsa_store.api.grpc.listener import ProtocolSelector
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.http.server import Server
 from tests.store.members import running_cluster
 from tests.support.waiting import eventually
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.api import named_writes
 from balsa_store.api.call_metrics import Calls
+from balsa_store.api.channel import named_writes
 from balsa_store.client import Compare, Op
 from balsa_store.client import channel_codec as codec
 from balsa_store.data_version import PROTOCOL_VERSION, SESSIONS_VERSION

@@ -7,7 +7,7 @@ import pytest
 
 from balsa_base.transport.hpack_decoder import BadBlock, HpackDecoder
 from balsa_base.transport.http_syntax import BadMessage
-from balsa_store.api.http.http1_parser import RequestParser
+from balsa_store.api.http.parser import RequestParser
 from tests.support.tables import outcome
 
 KIB_32, MIB_4 = 32 * 1024, 4 * 1024 * 1024

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from balsa_store.api import named_writes
 from balsa_store.api.call_metrics import Calls
 from balsa_store.api.channel import connection as member_end
+from balsa_store.api.channel import named_writes
 from balsa_store.client import InvalidArgument, Op, OutcomeUnknown
 from balsa_store.client import channel as client_end
 from balsa_store.client import channel_codec as codec

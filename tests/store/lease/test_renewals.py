@@ -7,8 +7,8 @@ from balsa_store.data_version import SESSIONS_VERSION
 from balsa_store.errors import NoLeader, ServerStopped, TimedOut
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.raft.interface import OutcomeUnknown, ReadTimeout, Stopped
+from balsa_store.service.limits import Limits
 from balsa_store.service.service import StoreService
-from balsa_store.service.service_parts import Limits
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine

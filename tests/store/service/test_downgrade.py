@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsa_base.encodings.protobuf import message_field
-from balsa_store.api.gateway.json_encode import encode_status
+from balsa_store.api.gateway.encode import encode_status
 from balsa_store.api.grpc import responses
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.service.downgrade import downgrade, parse

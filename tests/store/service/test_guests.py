@@ -17,7 +17,7 @@ from aetcd.rpc import rpc_pb2 as pb
 from balsa_certs.ca import CertificateAuthority
 from balsa_certs.tls import client_context
 from balsa_store import certificate_login
-from balsa_store.api.gateway.json_gateway import ROUTES
+from balsa_store.api.gateway.routes import ROUTES
 from balsa_store.auth.messages import Permission
 from balsa_store.client import StoreClient, StoreError
 from balsa_store.client.login import Login

@@ -7,9 +7,9 @@ import pytest
 from balsa_store.data_version import CONDITIONS_VERSION
 from balsa_store.mvcc.errors import NoSpace
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from balsa_store.service.limits import Limits
 from balsa_store.service.quota import cost_bytes
 from balsa_store.service.service import StoreService
-from balsa_store.service.service_parts import Limits
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine

@@ -18,8 +18,8 @@ from balsa_store.mvcc.messages import (
 )
 from balsa_store.raft import interface as raft
 from balsa_store.service import messages as m
+from balsa_store.service.limits import Limits
 from balsa_store.service.service import StoreService
-from balsa_store.service.service_parts import Limits
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine

@@ -21,10 +21,10 @@ from balsa_control_plane.apiserver.storage import keys
 from balsa_control_plane.apiserver.storage.codec import Undecodable
 from balsa_control_plane.apiserver.storage.encryption.client import Values
 from balsa_control_plane.apiserver.storage.migration import MARKER
-from balsa_store.api.grpc.protobuf import declare, read
 from balsa_store.bbolt.pages import LEAF_ELEMENT, BadFile
 from balsa_store.bbolt.reader import Reader
 from balsa_store.client.types import KeyValue, prefix_end
+from balsa_store.protobuf.reader import declare, read
 
 KEY_BUCKET = b"key"
 KEY_FIELD = 0x0A  # the tag of a KeyValue's first field, the key

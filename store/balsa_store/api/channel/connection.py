@@ -13,9 +13,10 @@ from typing import cast
 import msgspec
 
 from balsa_base.program import eager, logs
-from balsa_store.api import long_answers, named_writes
+from balsa_store.api import long_answers
 from balsa_store.api.call_metrics import Calls
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.channel import named_writes
+from balsa_store.api.http.server import Server
 from balsa_store.client import channel_codec as codec
 from balsa_store.client import channel_frames as frames
 from balsa_store.errors import BadRequest, TooManyRequests

@@ -23,7 +23,7 @@ from balsa_store.api.grpc.header_block import Head
 from balsa_store.api.grpc.server import GrpcConnection, Method, ShortMethod
 from balsa_store.api.grpc.unary import UNARY, answer_to, serve_unary
 from balsa_store.api.grpc.watch import watch
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.http.server import Server
 from balsa_store.mvcc.errors import Code, RequestError
 from balsa_store.service.auth import Token, TokenKeeper
 from balsa_store.service.methods import Row

@@ -5,9 +5,9 @@ Where a name differs from etcd's (`ttl_s` is TTL), the struct says so. Reserved 
 
 from __future__ import annotations
 
-from balsa_store.api.grpc.protobuf import declare
 from balsa_store.auth.messages import Permission
 from balsa_store.mvcc import messages as kv
+from balsa_store.protobuf.reader import declare
 from balsa_store.service import auth_messages as a
 from balsa_store.service import messages as m
 

@@ -30,7 +30,7 @@ from balsa_store.api.grpc.events import (
 )
 from balsa_store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, refusal, trailers
 from balsa_store.api.grpc.keepalive import PingPolicy
-from balsa_store.api.http.http1 import Server
+from balsa_store.api.http.server import Server
 from balsa_store.errors import ServerStopped, TextError, TooManyRequests
 from balsa_store.mvcc.errors import Code, RequestError
 

@@ -11,8 +11,8 @@ from balsa_store.api.grpc import responses as encode
 from balsa_store.api.grpc.auth_rows import response as auth_response
 from balsa_store.api.grpc.call import Answer, Call, MessageError, wants_leader
 from balsa_store.api.grpc.header_block import Head
-from balsa_store.api.grpc.protobuf import read
 from balsa_store.mvcc import messages as kv
+from balsa_store.protobuf.reader import read
 from balsa_store.service import messages as m
 from balsa_store.service.methods import METHODS, Encoder, Row, full_name
 from balsa_store.service.service import StoreService

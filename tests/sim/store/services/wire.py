@@ -19,7 +19,7 @@ import orjson
 from aetcd.rpc import rpc_pb2 as pb
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
-from balsa_store.api.gateway.json_auth import PATHS
+from balsa_store.api.gateway.auth import PATHS
 from tests.sim.cluster import programs
 
 _WINDOW_BYTES = 4096

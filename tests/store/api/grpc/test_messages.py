@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 from balsa_base.encodings.protobuf import Malformed
 from balsa_store.api.grpc import auth_rows
 from balsa_store.api.grpc import responses as encode
-from balsa_store.api.grpc.protobuf import read
 from balsa_store.api.grpc.unary import UNARY
 from balsa_store.api.grpc.watch import watch_messages
 from balsa_store.auth.messages import Permission
 from balsa_store.mvcc import messages as kv
+from balsa_store.protobuf.reader import read
 from balsa_store.raft.interface import Member
 from balsa_store.service import auth_messages as a
 from balsa_store.service import messages as m

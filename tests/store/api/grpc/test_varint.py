@@ -13,8 +13,8 @@ from balsa_store.api.grpc import (
     requests,  # noqa: F401  (declares the field numbers)
     responses,
 )
-from balsa_store.api.grpc.protobuf import read
 from balsa_store.mvcc.messages import PutRequest, Record
+from balsa_store.protobuf.reader import read
 
 EDGES = [2**bits + offset for bits in (7, 14, 21) for offset in (-1, 0, 1)]
 

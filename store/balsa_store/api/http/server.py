@@ -20,7 +20,7 @@ from typing import Protocol, cast
 
 from balsa_base.transport.http_syntax import CONTINUE, LAST_CHUNK, BadMessage, chunk, status_line
 from balsa_base.transport.tls_layer import common_name
-from balsa_store.api.http.http1_parser import Body, EndOfBody, Event, Request, RequestParser
+from balsa_store.api.http.parser import Body, EndOfBody, Event, Request, RequestParser
 from balsa_store.client.channel_frames import PROTOCOL
 
 SERVER = f"Balsa {PROTOCOL.decode()}"  # this tells Balsa's client which protocol it may use

@@ -17,13 +17,14 @@ from collections.abc import Awaitable, Callable, Mapping
 import orjson
 
 from balsa_base.program import logs
-from balsa_store.api import long_answers, named_writes
+from balsa_store.api import long_answers
 from balsa_store.api.call_metrics import Calls
-from balsa_store.api.gateway import json_auth
-from balsa_store.api.gateway import json_encode as encode
-from balsa_store.api.gateway.json_names import decode
-from balsa_store.api.http.http1 import Response, Stream
-from balsa_store.api.http.http1_parser import Request as HttpRequest
+from balsa_store.api.channel import named_writes
+from balsa_store.api.gateway import auth as json_auth
+from balsa_store.api.gateway import encode as encode
+from balsa_store.api.gateway.names import decode
+from balsa_store.api.http.parser import Request as HttpRequest
+from balsa_store.api.http.server import Response, Stream
 from balsa_store.api.probes import Probes
 from balsa_store.client.channel_frames import RAFT_PATH, SESSION_PATH, WRITE_PATH
 from balsa_store.errors import TooManyRequests

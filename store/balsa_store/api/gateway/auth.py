@@ -13,8 +13,8 @@ from typing import Any
 import orjson
 
 from balsa_store import certificate_login
-from balsa_store.api.gateway import json_encode as encode
-from balsa_store.api.http.http1_parser import Request
+from balsa_store.api.gateway import encode as encode
+from balsa_store.api.http.parser import Request
 from balsa_store.auth.messages import Permission
 from balsa_store.mvcc.messages import Record
 from balsa_store.service.auth import Token, TokenKeeper

@@ -14,13 +14,13 @@ from functools import partial
 from itertools import islice
 
 from balsa_store.api.channel import packed_watch
-from balsa_store.api.gateway import json_encode as encode
-from balsa_store.api.gateway.json_auth import caller_of
-from balsa_store.api.gateway.json_gateway import StreamHandler, error_line
-from balsa_store.api.gateway.json_messages import MessageSplitter
-from balsa_store.api.gateway.json_names import decode
-from balsa_store.api.http.http1 import Stream
-from balsa_store.api.http.http1_parser import Request as HttpRequest
+from balsa_store.api.gateway import encode as encode
+from balsa_store.api.gateway.auth import caller_of
+from balsa_store.api.gateway.messages import MessageSplitter
+from balsa_store.api.gateway.names import decode
+from balsa_store.api.gateway.routes import StreamHandler, error_line
+from balsa_store.api.http.parser import Request as HttpRequest
+from balsa_store.api.http.server import Stream
 from balsa_store.backup.snapshot_file import blobs
 from balsa_store.client import channel_frames as frames
 from balsa_store.errors import BadRequest, TooManyRequests
