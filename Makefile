@@ -17,7 +17,7 @@ CHOSEN = $(filter -k% -m% tests%,$(ARGS))
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz mutants docs pictures kubernetes-api lock format bench clean
+.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz docs pictures kubernetes-api lock format bench clean
 
 help:
 	@awk -F ':.*## ' '/^##@ / {print gap substr($$0, 5); gap = "\n"} \
@@ -129,10 +129,6 @@ coverage: .venv/.dev ## run the quick tests, and fail on code that they leave ou
 
 guards: .venv/.dev ## fail if a mutant of a file that guards trust or data survives (some files: ARGS=store/balsa_store/raft)
 	@$(BIN)/python -m tests.guards $(ARGS)
-
-mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARGS="--seed N --count 200 store")
-	@$(BIN)/pip install --quiet --disable-pip-version-check 'cosmic-ray~=8.9'
-	@$(BIN)/python -m tests.mutation $(ARGS)
 
 ##@ Maintenance
 

@@ -5,5 +5,6 @@ equivalent/  the mutants that no test can kill, each with its reason
 table.py     reads both
 clauses.py   finds a file's mutants, and writes the file with a switch for each
 trials.py    runs the tests once, and then again in a fork for each mutant
+confinement.py  keeps mutated code away from the machine
 __main__.py  the command and its verdict
 """

@@ -1,11 +1,11 @@
 """Try every mutant of the guards, and fail if one survives that is not listed as equivalent.
 
-    make guards                                          all guards
-    make guards ARGS=store/balsa_store/raft/storage/wal.py                   some files or folders
-    make guards ARGS="--again store/balsa_store/raft tests/store/raft/test_wal.py"
-                                                         only the last run's survivors, with these tests only
+    make guards                                 all guards
+    make guards ARGS=PATH                       the guards among these files or folders
+    make guards ARGS="PATH tests/FILE"          any source, with these tests only
+    make guards ARGS="--again PATH"             only the last run's survivors
 
-Mutants run in a copy of the tree, away from the machine (see tests/mutation/confinement.py).
+Mutants run in a copy of the tree, away from the machine (see tests/guards/confinement.py).
 """
 
 from __future__ import annotations
@@ -22,9 +22,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.guards import clauses, table
+from tests.guards import clauses, confinement, table
 from tests.guards.clauses import Mutant
-from tests.mutation import confinement, probes
 
 _RESULTS = Path("build/guards")  # for each file, the killer of each mutant in the last run, or ""
 _OPTIONS = (
@@ -46,12 +45,14 @@ def main() -> int:
     args = _arguments()
     tests = [each for each in args.paths if each.startswith("tests")]
     named = [each for each in args.paths if each not in tests]
-    files = list(filter(table.is_guard, table.source_files(named or table.FOLDERS)))
+    files = table.source_files(named or table.FOLDERS)
+    if not (named and tests):
+        files = list(filter(table.is_guard, files))
     if not files:
         sys.exit(f"no guard is in {' '.join(named)}; tests/guards/files/ lists them")
     if not args.report:
         if not confinement.is_inside():
-            return confinement.run_again("tests.guards", shared=_RESULTS)
+            return confinement.run_again(shared=_RESULTS)
         confinement.enter(shared=_RESULTS)
         by_tests = defaultdict(list)
         for file in files:
@@ -137,8 +138,26 @@ def _switches_in(files: Sequence[str]) -> Iterator[tuple[list[Mutant], mmap.mmap
             )
             mutants += more
         bytes_file.truncate((len(mutants) + 1) * clauses.BYTES_EACH)
-        with mmap.mmap(bytes_file.fileno(), 0) as switches, probes.replaced(texts):
+        with mmap.mmap(bytes_file.fileno(), 0) as switches, _replaced(texts):
             yield mutants, switches
+
+
+@contextmanager
+def _replaced(texts: dict[Path, str]) -> Iterator[None]:
+    originals = {path: path.read_text() for path in texts}
+    try:
+        _write(texts)
+        yield
+    finally:
+        _write(originals)
+
+
+def _write(texts: dict[Path, str]) -> None:
+    for path, text in texts.items():
+        path.write_text(text)
+        # Python takes a file of the same size and second for the same.
+        for compiled in path.parent.glob(f"__pycache__/{path.stem}.*.pyc"):
+            compiled.unlink()
 
 
 def _results_of(file: str) -> Path:

@@ -26,8 +26,8 @@ from pathlib import Path
 import pytest
 
 from balsa_base.program import overload
+from tests.guards import confinement
 from tests.guards.clauses import BYTES_EACH, DIFFERED, ON, Mutant
-from tests.mutation import confinement
 from tests.support.failures import TEMPORARY_DIRECTORY
 
 # A test hangs when it takes so many times as long as without the mutant, and so many seconds more.
@@ -208,7 +208,9 @@ def _temporary_folders(config: pytest.Config) -> set[Path]:
 def _forget_cached_results(files: set[str]) -> None:
     """Empty the guards' caches, which have the answers of the code without a mutant."""
     for file in files:
-        module = sys.modules.get(file.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
+        module = sys.modules.get(
+            file.partition("/")[2].removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+        )
         for value in vars(module).values() if module else ():
             if isinstance(value, functools._lru_cache_wrapper) and value.__module__ == module.__name__:
                 value.cache_clear()

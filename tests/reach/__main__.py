@@ -44,7 +44,8 @@ def own_tests(files: list[str]) -> list[str]:
 
 
 def _nearest_tests(file: str) -> str:
-    return next(f"{each}/" for each in Path("tests", file).parents if any(each.glob("test_*.py")))
+    folder, _package, *rest = file.split("/")
+    return next(f"{each}/" for each in Path("tests", folder, *rest).parents if any(each.glob("test_*.py")))
 
 
 def _run_tests(arguments: list[str], results: str, named: list[str]) -> int:

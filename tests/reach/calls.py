@@ -1,8 +1,8 @@
 """Find out which functions of the source are called, without a tracer.
 
-Before Python 3.12 a tracer slows all code down, measured or not. So an import hook puts one statement, a probe, at
-the top of each function, which notes the function's place. Lines and branches stay as they are. What runs while a
-module is imported is noted apart.
+A tracer slows all code down, and loses its record when a test kills a process (docs/maintainers/testing.md has the
+measurement). So an import hook puts one statement, a probe, at the top of each function, which notes the
+function's place. Lines and branches stay as they are. What runs while a module is imported is noted apart.
 """
 
 from __future__ import annotations

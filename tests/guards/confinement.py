@@ -37,7 +37,7 @@ def has_namespaces() -> bool:
     return is_inside() and _NAMESPACES in os.environ
 
 
-def run_again(module: str = "tests.mutation", shared: Path | None = None) -> int:
+def run_again(shared: Path) -> int:
     """Run this command in a copy of the working directory, and return its exit status.
 
     The folder `shared` is not copied: what the command writes there stays.
@@ -50,12 +50,11 @@ def run_again(module: str = "tests.mutation", shared: Path | None = None) -> int
         environment, unshare = kept | {COPY: str(copy), "HOME": scratch}, _unshare()
         environment |= {_NAMESPACES: "1"} if unshare else {"PYTHONPATH": python_path(copy)}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
-        if shared:
-            shared.mkdir(parents=True, exist_ok=True)
-            (copy / shared).parent.mkdir(exist_ok=True)
-            if not unshare:
-                (copy / shared).symlink_to(shared.resolve())
-        command = [*unshare, sys.executable, "-m", module, *sys.argv[1:]]
+        shared.mkdir(parents=True, exist_ok=True)
+        (copy / shared).parent.mkdir(exist_ok=True)
+        if not unshare:
+            (copy / shared).symlink_to(shared.resolve())
+        command = [*unshare, sys.executable, "-m", "tests.guards", *sys.argv[1:]]
         return subprocess.run(command, cwd=None if unshare else copy, env=environment, check=False).returncode
 
 
@@ -73,7 +72,7 @@ def _unshare() -> list[str]:
     return []
 
 
-def enter(shared: Path | None = None) -> None:
+def enter(shared: Path) -> None:
     """Arrange the namespaces, if there are any."""
     if not has_namespaces():
         return
@@ -83,12 +82,11 @@ def enter(shared: Path | None = None) -> None:
     tree, copy, venv = Path.cwd(), Path(os.environ[COPY]), Path(sys.prefix)
     if venv.is_relative_to(tree):
         _mount("--bind", "--mkdir", venv, copy / venv.relative_to(tree))
-    if shared:
-        _mount("--bind", "--mkdir", shared, copy / shared)
+    _mount("--bind", "--mkdir", shared, copy / shared)
     _mount("--rbind", copy, tree)
     os.chdir(tree)
     for point in {line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()}:
-        if point not in (str(tree), str(tree / (shared or "")), "/proc", "/dev/pts"):
+        if point not in (str(tree), str(tree / shared), "/proc", "/dev/pts"):
             _mount("-o", "remount,bind,ro", point, check=False)  # some lie hidden below others
     for each in EMPTIED:
         if Path(each).is_dir() and not (tree.is_relative_to(each) or venv.is_relative_to(each)):
