@@ -9,11 +9,8 @@
 # VERSIONS chooses the dependencies' versions: locked (the default), lowest or newest.
 # GOALS names the make targets that a hint tells the user to run again.
 #
-# An installation is a transaction, and only one runs at a time. .venv/.before holds hard links to the previous
-# installation, which is restored after a failure. After `kill -9`, the next installation restores it.
-# A stamp, such as .venv/.run, records a success.
+# Only one installation runs at a time. A stamp, such as .venv/.run, records a success.
 
-PARTS="bin lib pyvenv.cfg"
 VENV_PYTHON=.venv/bin/python
 
 main() {
@@ -45,20 +42,10 @@ install_balsa() {
   begin pyproject.toml requirements.lock control_plane/balsa_control_plane/api/native/*.[ch]
   echo "installing into .venv: this takes about a minute"
   if ! is_intact || ! quietly $VENV_PYTHON -m pip --version; then
-    for part in $PARTS; do rm -rf ".venv/$part"; done
+    rm -rf .venv/bin .venv/lib .venv/pyvenv.cfg
     "$@" -m venv .venv >/dev/null || explain_missing_venv "$@"
   fi
-  quietly $VENV_PYTHON -m pip uninstall --yes balsa
-  rm -rf balsa.egg-info
-  if pin_lowest_if_wanted && pip_install --editable .; then
-    note_missing_extension
-    rm -f .venv/.unfinished
-    commit
-  else
-    roll_back
-    [ -e "$stamp" ] && is_intact && quietly .venv/bin/balsa --version &&
-      echo "warning: .venv could not be updated; continuing with what was installed before" >&2
-  fi
+  pin_lowest_if_wanted && pip_install --editable . && note_missing_extension && touch "$stamp"
 }
 
 # install_tools DESCRIPTION EXTRA [PREFIX...] installs an extra of pyproject.toml, without the packages that have
@@ -73,12 +60,11 @@ for requirement in tomllib.load(sys.stdin.buffer)["project"]["optional-dependenc
     if not requirement.startswith(tuple(left_out)):
         print(requirement)' "$@" <pyproject.toml >"$stamp.txt" || return
   # Few of the tools' files are ever imported, and compiling all of them takes longer than installing them.
-  pip_install --no-compile --requirement "$stamp.txt" && commit
+  pip_install --no-compile --requirement "$stamp.txt" && touch "$stamp"
 }
 
-# Releases up to 0.5 left .unfinished in an interrupted installation.
 is_intact() {
-  was_installed_here && has_its_python && [ ! -e .venv/.unfinished ]
+  was_installed_here && has_its_python
 }
 
 # A virtual environment cannot be moved or copied, because its programs name Python by an absolute path.
@@ -98,66 +84,23 @@ has_its_python() {
   esac
 }
 
-# ---- The transaction
-
-# Takes the lock, and saves the current installation. Exits instead if the stamp is newer than all given files,
-# which happens when another make has just done the work.
+# Takes the lock. Exits if the stamp is newer than all given files, which happens when another make has just done
+# the work.
 begin() {
   exec 9<.
   if quietly command -v flock && ! flock -n 9; then
     echo "waiting for another make"
     flock 9
   fi
-  roll_back
   if is_intact && [ -e "$stamp" ] && [ -z "$(find "$@" -newer "$stamp" 2>/dev/null)" ]; then
     exit 0
   fi
-  trap 'trap "" HUP INT TERM; roll_back' EXIT
-  trap 'exit 130' HUP INT TERM
-  mkdir -p .venv/.scrap
-  for part in $PARTS; do
-    if [ -e ".venv/$part" ]; then
-      quietly cp -al ".venv/$part" .venv/.scrap/ || cp -a ".venv/$part" .venv/.scrap/ || exit
-    fi
-  done
-  mv .venv/.scrap .venv/.before
-}
-
-commit() {
-  mv .venv/.before .venv/.scrap && touch "$stamp"
-}
-
-roll_back() {
-  for part in $PARTS; do
-    if [ -e ".venv/.before/$part" ]; then
-      rm -rf .venv/.scrap
-      quietly mv ".venv/$part" .venv/.scrap
-      mv ".venv/.before/$part" .venv/
-    fi
-  done
-  rm -rf .venv/.before .venv/.scrap
 }
 
 # ---- pip and uv
 
-# Shows one line of progress on a terminal. The end of pip's output is printed only if pip fails.
 pip_install() {
-  {
-    PIP_CONSTRAINT=$pins PIP_BUILD_CONSTRAINT=$pins \
-      $VENV_PYTHON -m pip install --disable-pip-version-check --progress-bar off "$@" 2>&1
-    echo "exit $?"
-  } | awk -v is_terminal="$([ -t 2 ] && echo 1)" '
-    /^exit [0-9]+$/ { status = $2; next }
-    { lines[NR] = $0 }
-    is_terminal && /^ *(Collecting|Downloading|Building|Installing|Preparing)/ {
-      printf "\r\033[K  %.70s", $0
-      fflush()
-    }
-    END {
-      if (is_terminal) printf "\r\033[K"
-      if (status) for (i = NR - 20; i < NR; i++) print lines[i]
-      exit status
-    }'
+  PIP_CONSTRAINT=$pins PIP_BUILD_CONSTRAINT=$pins $VENV_PYTHON -m pip install --quiet --disable-pip-version-check "$@"
 }
 
 # resolve REQUIREMENT FLAG... pins the dependencies of pyproject.toml, and one more requirement.
@@ -174,9 +117,8 @@ pin_lowest_if_wanted() {
   [ "$VERSIONS" != lowest ] || resolve 'grpcio>=1.66.2' --resolution lowest-direct --no-deps --output-file "$pins"
 }
 
-# Building a checkout needs `editables`.
 write_lock() {
-  resolve editables --all-extras --universal --python-version 3.11 --output-file requirements.lock "$@"
+  resolve '' --all-extras --universal --python-version 3.11 --output-file requirements.lock "$@"
 }
 
 # ---- Messages

@@ -36,7 +36,7 @@ case "$*" in
     chmod +x .venv/bin/balsa ;;
 esac
 """
-INSTALLED = ["venv .venv", "pip uninstall", "pip install", ".venv/bin/balsa up"]
+INSTALLED = ["venv .venv", "pip install", ".venv/bin/balsa up"]
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed"),
@@ -90,13 +90,11 @@ def test_it_is_installed_once(checkout: Checkout) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mishap", ["interrupted", "without pip", "moved", "removed"])
+@pytest.mark.parametrize("mishap", ["without pip", "moved", "removed"])
 def test_what_does_not_work_is_installed_anew(checkout: Checkout, mishap: str) -> None:
     checkout.make("up")
     environment = checkout.directory / ".venv"
-    if mishap == "interrupted":
-        (environment / ".unfinished").touch()
-    elif mishap == "without pip":  # as an interrupted `python -m venv` leaves it
+    if mishap == "without pip":  # as an interrupted `python -m venv` leaves it
         (environment / "without-pip").touch()
         (environment / ".run").unlink()
     elif mishap == "moved":
@@ -144,21 +142,20 @@ def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
     assert checkout.make("up").returncode == 0
 
 
-@pytest.mark.parametrize("target", ["test", "docs", "up"])
 @pytest.mark.parametrize("ending", ["", "INT", "KILL"])
-def test_an_installation_that_does_not_end_well_leaves_the_earlier_one(checkout, target, ending):
+def test_an_update_that_does_not_end_well_starts_nothing_and_is_repeated(checkout, ending):
     checkout.make("up")
-    if target == "up":  # as after `git pull`
-        os.utime(checkout.directory / ".venv/.run", (1, 1))
+    os.utime(checkout.directory / ".venv/.run", (1, 1))  # as after `git pull`
     checkout.broken.touch()
     if ending:
         (checkout.directory / "signal").write_text(ending)
-    checkout.make(target)
+    checkout.asked()
+    assert checkout.make("up").returncode != 0
+    assert checkout.asked()[-1] == "pip install"
     (checkout.directory / "signal").unlink(missing_ok=True)
-    assert (checkout.directory / ".venv/bin/balsa").exists() == (ending != "KILL")
-    done = checkout.make("up")
-    assert (done.returncode, checkout.asked()[-1]) == (0, ".venv/bin/balsa up"), done.stderr
-    assert ("could not be updated" in done.stderr) == (target == "up")
+    checkout.broken.unlink()
+    assert checkout.make("up").returncode == 0
+    assert checkout.asked() == INSTALLED
 
 
 def test_up_works_while_another_make_installs_the_tools(checkout):
