@@ -6,6 +6,7 @@ import ast
 import pkgutil
 import re
 import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -16,7 +17,8 @@ import pytest
 from balsa_base.program.installation import PACKAGES
 from balsa_control_plane.api import version
 from balsa_node.runtime.process.runtime import ProcessRuntime
-from tests.support.layout import DIRECTORIES
+from tests.support import tiers
+from tests.support.layout import DIRECTORIES, source_files
 
 ROOT = Path(__file__).parents[2]
 LARGE_FOLDER_MODULES = 8
@@ -46,6 +48,45 @@ def test_of_all_tests_only_those_of_the_benchmarks_import_them() -> None:
     imports = re.compile(r"^\s*(from|import) (tests\.)?bench\b", re.MULTILINE)
     files = (each for each in (ROOT / "tests").rglob("*.py") if imports.search(each.read_text()))
     assert {each.parent for each in files} == {ROOT / "tests/bench"}
+
+
+def test_no_source_file_changes_how_python_imports() -> None:
+    tricks = re.compile(r"sys\.(path|meta_path|path_hooks)\b|__builtins__|addsitedir")
+    assert [path for path in source_files() if tricks.search(path.read_text())] == []
+
+
+def test_no_folder_of_the_store_is_crowded() -> None:
+    sizes = Counter(path.parent for path in (ROOT / "store").rglob("*.py"))
+    assert max(sizes.values()) <= 30, sizes.most_common(1)
+
+
+def test_every_child_process_calls_a_function_that_exists() -> None:
+    entry_points = {
+        name
+        for path in source_files()
+        for name in re.findall(r'child_command\(\s*"([^"]+)"', path.read_text())
+    }
+    assert entry_points
+    assert [name for name in entry_points if not callable(pkgutil.resolve_name(name))] == []
+
+
+def test_every_path_in_the_configuration_matches_something() -> None:
+    """A path that has been outdated by a move would select nothing, in silence."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    patterns = {name for name in project["tool"]["ruff"]["lint"]["per-file-ignores"] if "{" not in name}
+    patterns |= {f"tests/{folder}" for folder in tiers.BY_FOLDER}
+    harnesses = (*ROOT.glob("tests/gate/*.py"), *ROOT.glob("tests/support/*.py"))
+    files = (
+        ROOT / "Makefile",
+        ROOT / ".ci/run",
+        *(ROOT / "scripts").iterdir(),
+        *ROOT.glob(".github/*/*.yml"),
+    )
+    for file in (*files, *(path for path in harnesses if not path.name.startswith("test_"))):
+        patterns |= set(
+            re.findall(r"(?<![\w/.-])(?:tests|\w+/balsa_\w+)/[\w/-]+(?:\.py|/)(?![\w{*])", file.read_text())
+        )
+    assert [pattern for pattern in sorted(patterns) if not any(ROOT.glob(pattern.rstrip("/")))] == []
 
 
 def test_every_package_says_what_it_is() -> None:
@@ -98,8 +139,8 @@ MAY_BE_PRIVATE = re.compile(r"\.(?<!\bself\.)_(?!\w*__\b)|import (\([^)]*|.*)\b_
 def test_private_names_stay_in_their_module() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{line} {name}"
-        for package in DIRECTORIES
-        for path in sorted((ROOT / package).rglob("*.py"))
+        for path in source_files()
+        if not path.is_relative_to(ROOT / "kit")  # There an underscore hides a name from users.
         if MAY_BE_PRIVATE.search(text := path.read_text())
         for line, name in _foreign_private_names(ast.parse(text))
     ]
