@@ -1,14 +1,16 @@
 """The versions of the store's data and of the members' protocol, and what each version makes possible.
 
 A cluster begins with `PROTOCOL_VERSION`. It switches to a later version once every member is known to read it, and
-only when something needs that version (see `api.version_switch`). Until then an earlier release can still run on
+only when something needs that version (see `service.capabilities`). Until then an earlier release can still run on
 the data.
 
-Other modules never compare versions. They ask for a capability, as in `machine.has(LEASE_STAMPS)`.
+Other modules never compare versions. They ask for a capability, as in `machine.has(LEASE_STAMPS)`. To them a
+version is only a number that they store or send.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 PROTOCOL_VERSION = 2
@@ -24,11 +26,16 @@ class Capability:
     def is_in(self, version: int) -> bool:
         return version >= self.since
 
+    def comes_with(self, other: Capability) -> bool:
+        return self.since == other.since
+
 
 NAMED_WRITES = Capability(SESSIONS_VERSION)
 """The log and the snapshots may hold clients' sessions, and a snapshot records its version."""
 COMPRESSED_SNAPSHOTS = Capability(SESSIONS_VERSION)
 
+CONDITIONAL_COMMANDS = Capability(CONDITIONS_VERSION)
+"""The command `EnableConditions` has been applied. It enables all the capabilities below."""
 LEASE_STAMPS = Capability(CONDITIONS_VERSION)
 """An expiry or a checkpoint names the stamp of its lease. Before, the leader proposes no checkpoints."""
 JOINT_RENEWALS = Capability(CONDITIONS_VERSION)
@@ -46,3 +53,13 @@ LARGE_TRANSACTIONS = Capability(CONDITIONS_VERSION)
 def is_readable(version: int) -> bool:
     """Tell whether this program can run on data of this version, and talk to members that have it."""
     return PROTOCOL_VERSION <= version <= LATEST_VERSION
+
+
+def common(peer_versions: Iterable[int]) -> int:
+    """Return the latest version that this program and all those peers can read."""
+    return min([LATEST_VERSION, *peer_versions])
+
+
+def after_switch(current: int, wanted: int) -> int:
+    """Return the cluster's version after a command has asked for `wanted`. A version never goes down."""
+    return max(current, wanted)

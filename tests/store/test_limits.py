@@ -26,7 +26,7 @@ from balsa_store.mvcc import snapshot as key_snapshot
 from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.raft import codec, config, stretch
 from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
-from balsa_store.service import limits, membership, service, watch_session
+from balsa_store.service import limits, membership, watch_session
 from balsa_store.watch import stream
 from tests.store.limits_page import figures, misfits
 
@@ -35,7 +35,7 @@ PROMISED = {
     "A store member's election timeout": [
         config.ELECTION_TIMEOUT_S,
         config.ELECTION_TIMEOUT_S * stretch.MOST_STRETCH,
-        service.Limits().request_timeout_s,
+        limits.Limits().request_timeout_s,
     ],
     "Total data size": [limits.QUOTA_BYTES],
     "Store request size": [limits.MAX_REQUEST_BYTES],

@@ -23,12 +23,13 @@ from struct import Struct
 import orjson
 
 from balsa_base.encodings.protobuf import bytes_field, message_field, number_field, text_field, varint
-from balsa_store.api.grpc import responses as wire
 from balsa_store.auth import messages as auth
 from balsa_store.bbolt.writer import Entry, Source
 from balsa_store.lease.table import Lease
 from balsa_store.mvcc.messages import Record
 from balsa_store.mvcc.snapshot import MvccView
+from balsa_store.protobuf import ALARMS
+from balsa_store.protobuf import records as wire
 from balsa_store.raft.interface import RaftStatus
 from balsa_store.state.machine import StoreMachine
 
@@ -68,7 +69,7 @@ class EtcdView:
             b"key": self._key_entries,
             b"lease": self._lease_entries,
             b"alarm": lambda: [
-                sorted((number_field(1, m) + number_field(2, wire.ALARMS[a]), b"") for m, a in self._alarms)
+                sorted((number_field(1, m) + number_field(2, ALARMS[a]), b"") for m, a in self._alarms)
             ],
             b"auth": lambda: [
                 [

@@ -38,20 +38,13 @@ class Done(msgspec.Struct, tag=True):
     ttl_s: int = 0
 
 
-class Refusal(msgspec.Struct, tag=True):
-    """The outcome of a named write that the state machine has refused, for good."""
-
-    code: int
-    message: str
-
-
 _Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 encode = msgspec.msgpack.Encoder().encode
 decode_call = msgspec.msgpack.Decoder(kv.RequestOp).decode
 decode_named = msgspec.msgpack.Decoder(tuple[_Number, _Number, _Number, WriteOp]).decode
 decode_session = msgspec.msgpack.Decoder(_Number).decode
-decode_result = msgspec.msgpack.Decoder(t.Response | Done | Refusal).decode
+decode_result = msgspec.msgpack.Decoder(t.Response | Done | kv.Refusal).decode
 decode_error = msgspec.msgpack.Decoder(tuple[int, str]).decode
 
 

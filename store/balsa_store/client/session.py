@@ -15,7 +15,7 @@ from balsa_store.client import channel_codec as codec
 from balsa_store.client.endpoints import Endpoints
 from balsa_store.client.errors import SessionExpired, StoreError, Unavailable, from_status
 from balsa_store.client.login import OUTDATED
-from balsa_store.mvcc.messages import RequestOp
+from balsa_store.mvcc.messages import Refusal, RequestOp
 
 _RETRY_S = 1.0  # the pause after Balsa's store has refused a session
 _FOREIGN_RETRY_S = 600.0  # the pause after any other store has refused one
@@ -55,7 +55,7 @@ class Session:
         """
         outcome = await self._outcome(operation, unnamed)
         attempts = 1
-        while type(outcome) is codec.Refusal:
+        while type(outcome) is Refusal:
             if attempts == _MAX_OVERTAKEN or not any(text in outcome.message for text in OUTDATED):
                 raise from_status(outcome.code, outcome.message)
             outcome = await self._outcome(operation, unnamed)

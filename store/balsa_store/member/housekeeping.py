@@ -22,7 +22,8 @@ from balsa_store.member.flags import Retention
 from balsa_store.mvcc.errors import Compacted, RequestError
 from balsa_store.mvcc.messages import CompactionRequest
 from balsa_store.raft.interface import Role
-from balsa_store.service.service import RELEASE_STEP, StoreService
+from balsa_store.service.service import StoreService
+from balsa_store.state.machine import RELEASE_STEP
 
 RELEASE_INTERVAL_S = POLL_S
 RELEASE_PAUSE_S = 0.005  # between steps, for others to run

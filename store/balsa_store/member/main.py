@@ -52,6 +52,7 @@ from balsa_store.raft.network.measured import MeasuredDisk, PeerStats
 from balsa_store.raft.network.transport import PeerTransport
 from balsa_store.raft.storage import power_loss
 from balsa_store.raft.storage.packed_entries import BlockFiles
+from balsa_store.service import quota
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.hash_check import HashCheck, is_only_in_memory
 from balsa_store.service.limits import Limits
@@ -234,7 +235,7 @@ def _background(
 ) -> list[Coroutine[Any, Any, None]]:
     return [
         leases.run(service.engine, lambda: service.machine.leases),
-        service.guard_quota(),
+        quota.watch_size(service),
         named_writes.expire_sessions(service),
         housekeeping.release_memory(service),
         housekeeping.shrink_log(service),

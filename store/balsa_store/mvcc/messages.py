@@ -203,3 +203,10 @@ class CompactionResponse(msgspec.Struct, tag=True):
 
 
 Response = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse | CompactionResponse
+
+
+class Refusal(msgspec.Struct, tag=True):
+    """The outcome of a named write that the state machine has refused, for good."""
+
+    code: int
+    message: str

@@ -45,7 +45,7 @@ class GuestService(StoreService):
         self._reserved = reserved
         self._member = service.as_member()
 
-    def as_member(self) -> StoreService:
+    def as_member(self) -> StoreService:  # type: ignore[override]  # The member itself is no guest.
         return self._member
 
     @property

@@ -1,4 +1,4 @@
-"""The calls of the Lease service, which `StoreService` offers as its methods. `leases` keeps the leases' time."""
+"""The calls of the Lease service, which `StoreService` offers as its methods. `lease_keeper` keeps their time."""
 
 from __future__ import annotations
 
@@ -10,25 +10,18 @@ from itertools import chain
 from balsa_store import data_version
 from balsa_store.auth import authorize
 from balsa_store.auth.errors import UserEmpty
-from balsa_store.errors import (
-    RequestTooLarge,
-    TimedOut,
-    TooManyLeases,
-)
+from balsa_store.errors import RequestTooLarge, TimedOut, TooManyLeases
 from balsa_store.lease.table import MAX_LEASES, MAX_TTL_S
 from balsa_store.mvcc import slices
 from balsa_store.mvcc.errors import LeaseTtlTooLarge
-from balsa_store.service.limits import Service
-from balsa_store.service.messages import (
-    LeasesResponse,
-    LeaseTimeToLiveResponse,
-)
+from balsa_store.service import capabilities, quota
+from balsa_store.service.messages import LeasesResponse, LeaseTimeToLiveResponse
+from balsa_store.service.proposer import Proposer
 from balsa_store.state import log_commands as c
-from balsa_store.state import version_switch
 from balsa_store.state.machine import LeaseResult
 
 
-async def grant(service: Service, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
+async def grant(service: Proposer, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
     if service.machine.auth.enabled:
         await service.auth.admit(service.auth.require_user)
     if ttl_s > MAX_TTL_S:
@@ -37,20 +30,20 @@ async def grant(service: Service, id: int, ttl_s: int, name: c.Name | None = Non
         raise TooManyLeases
     ttl_s = max(ttl_s, service.limits.min_lease_ttl_s)
     if id:  # an expiry of an earlier lease with this ID may be on its way into the log
-        await version_switch.enable(service, data_version.LEASE_STAMPS)
+        await capabilities.enable(service, data_version.LEASE_STAMPS)
     command = c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s)
-    result: LeaseResult = await service.write(command, name, service.auth.require_user)
+    result: LeaseResult = await quota.write(service, command, name, service.auth.require_user)
     service.counters.leases_granted += 1
     return result
 
 
-async def revoke(service: Service, id: int, name: c.Name | None = None) -> LeaseResult:
+async def revoke(service: Proposer, id: int, name: c.Name | None = None) -> LeaseResult:
     result: LeaseResult = await service.propose(c.LeaseRevoke(id), name, service.auth.require_user)
     service.counters.leases_revoked += 1
     return result
 
 
-async def renew(service: Service, id: int) -> LeaseResult:
+async def renew(service: Proposer, id: int) -> LeaseResult:
     """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
     it."""
     result: LeaseResult = await service.propose(
@@ -60,14 +53,14 @@ async def renew(service: Service, id: int) -> LeaseResult:
     return result
 
 
-async def renew_together(service: Service, ids: list[int]) -> list[LeaseResult] | None:
+async def renew_together(service: Proposer, ids: list[int]) -> list[LeaseResult] | None:
     """Renew leases with at most one command. A lease that does not exist gets a TTL of 0.
 
     Return None if each lease needs `renew`, because authentication is on or a member is too old.
     """
     machine = service.machine
     if not machine.has(data_version.JOINT_RENEWALS) and machine.leases:
-        await version_switch.enable(service, data_version.JOINT_RENEWALS)
+        await capabilities.enable(service, data_version.JOINT_RENEWALS)
     if machine.auth.enabled or not machine.has(data_version.JOINT_RENEWALS):
         return None
     covered = service.leases.covered()
@@ -90,13 +83,13 @@ async def renew_together(service: Service, ids: list[int]) -> list[LeaseResult] 
     return results
 
 
-def _authorize_renewal(service: Service, id: int) -> None:
+def _authorize_renewal(service: Proposer, id: int) -> None:
     service.auth.require_user()
     if (caller := service.caller) is not None:
         authorize.check_lease(service.machine.auth, caller, service.machine.leases.keys_of(id))
 
 
-async def time_to_live(service: Service, id: int, keys: bool) -> LeaseTimeToLiveResponse:
+async def time_to_live(service: Proposer, id: int, keys: bool) -> LeaseTimeToLiveResponse:
     try:
         await service.linearize()
     except TimedOut:
@@ -114,14 +107,14 @@ async def time_to_live(service: Service, id: int, keys: bool) -> LeaseTimeToLive
     return LeaseTimeToLiveResponse(id, remaining_s, lease.ttl_s, bound)
 
 
-def _authorize_reading(service: Service, keys: Iterable[bytes]) -> list[None]:
+def _authorize_reading(service: Proposer, keys: Iterable[bytes]) -> list[None]:
     if (caller := service.caller) is not None:
         for key in keys:
             service.machine.auth.check_range(caller, key, b"", write=False)
     return []
 
 
-async def list_all(service: Service) -> LeasesResponse:
+async def list_all(service: Proposer) -> LeasesResponse:
     await service.linearize()
     service.auth.require_user()
     ids = service.machine.leases.ids()

@@ -3,41 +3,27 @@
 Writes are proposed to the engine; linearizable reads wait for the read index and are answered from the
 local state machine, serializable ones at once. Requests are checked before they are proposed, so that a
 malformed one costs no log entry. Every failure is a `RequestError`. Leases are served in `lease_calls`,
-membership in `cluster`, and users in `auth`. `quota_guard` enforces the quota.
+membership in `membership`, and users in `auth`. A write goes on through `quota` and `proposer`.
 
 A range is read in slices, as of the moment of the first (see `paced`).
 
 A write with a `name` is applied once (see `sessions`). If the state machine refuses it, the result is a `Refusal`.
-
-While authentication is on, a request has the permissions of its `caller`, which a transport sets with
-`on_behalf_of(user)` or `with_token(token)`; `auth` says when to check them. The service itself has an anonymous
-caller; the member's own work uses `as_member()`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import copy
 import time
 import zlib
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import closing, suppress
-from functools import lru_cache, partial
-from typing import Any, TypeVar
+from functools import partial
 
 from balsa_store import data_version
 from balsa_store.auth import authorize
-from balsa_store.auth.errors import OldRevision, UserEmpty
-from balsa_store.auth.messages import As
-from balsa_store.errors import (
-    BadFeatureForLearner,
-    BadRequest,
-    Corrupt,
-    NeedsVoter,
-    NoLeader,
-    RequestTooLarge,
-    from_raft,
-)
+from balsa_store.backup import snapshot_file
+from balsa_store.backup.etcd_buckets import EtcdView
+from balsa_store.errors import BadRequest, Corrupt, NoLeader
 from balsa_store.mvcc.errors import Compacted, RequestError
 from balsa_store.mvcc.messages import (
     CompactionRequest,
@@ -53,103 +39,30 @@ from balsa_store.mvcc.messages import (
     TxnResponse,
 )
 from balsa_store.mvcc.query import check_range
-from balsa_store.mvcc.slices import Steps
 from balsa_store.mvcc.txn import MAX_NESTING, MAX_TXN_OPS, check_delete, check_put, check_txn, is_read_only
-from balsa_store.raft.interface import Engine, RaftError, RaftStatus, Role
-from balsa_store.service import lease_calls, quota, quota_guard
-from balsa_store.service.auth import MAX_ATTEMPTS, MAX_PASSWORD_CHECKS, AuthService, Token
-from balsa_store.service.limits import Counters, Limits
+from balsa_store.raft.interface import Role
+from balsa_store.service import capabilities, lease_calls, quota
 from balsa_store.service.membership import ClusterService
 from balsa_store.service.messages import (
     AlarmMember,
     AlarmRequest,
     AlarmResponse,
     HashResponse,
-    Header,
     LeasesResponse,
     LeaseTimeToLiveResponse,
     StatusResponse,
 )
+from balsa_store.service.proposer import Proposer
 from balsa_store.state import log_commands as c
-from balsa_store.state import version_switch
-from balsa_store.state.lease_keeper import LeaseKeeper
-from balsa_store.state.machine import AlarmResult, LeaseResult, StoreMachine
+from balsa_store.state.machine import AlarmResult, LeaseResult
 
 VERSION = "3.6.0"  # the etcd API that this store presents
 CLUSTER_VERSION = "3.6"
-STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # etcd reports this value
-_MIDWAY_POLL_S = 0.01
-# A write needs several rounds of the event loop. Without a real pause, it would wait for one step in each round.
-_RELEASE_PAUSE_S = 0.002
 _CATCH_UP_WITHOUT_USERS_S = 1.0  # This is short, since authentication is very probably off.
-_CACHED_CERTIFICATES = 256
-_LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
-
-_T = TypeVar("_T")
-_Check = Callable[[], object]  # raises AuthError if the caller lacks a permission
 
 
-class StoreService:
-    def __init__(
-        self,
-        engine: Engine,
-        machine: StoreMachine,
-        leases: LeaseKeeper,
-        limits: Limits | None = None,
-        now: Callable[[], float] = time.monotonic,
-    ) -> None:
-        self.engine = engine
-        self.machine = machine
-        self.leases = leases
-        self.limits = limits or Limits()
-        self.counters = Counters()
-        self.client_url: Callable[[str], str] = (
-            str  # converts a member's URL to the one that the caller can use
-        )
-        self.token: Token | None = None
-        self._user: str | None = ""
-        self.password_checks = asyncio.Semaphore(MAX_PASSWORD_CHECKS)
-        self._now = now
-        self._slice_turn = asyncio.Lock()  # at most one waiter for each call in flight
-        self._raft_status: RaftStatus | None = None
-        self._raft_status_at = 0.0
-        # The view for a client that is identified by the common name of its certificate.
-        self.for_certificate = lru_cache(_CACHED_CERTIFICATES)(self.on_behalf_of)
-
-    def share_with(self, service: StoreService) -> None:
-        """Use the counters and the limits on concurrent work of another service of the same member."""
-        self.counters, self.password_checks = service.counters, service.password_checks
-        self._slice_turn = service._slice_turn
-
-    # -- the caller's identity --
-
-    def on_behalf_of(self, user: str | None) -> StoreService:
-        """Return a view of the service that acts in one user's name, or with None as the member itself."""
-        view = copy.copy(self)
-        view._user, view.token = user, None
-        return view
-
-    def with_token(self, token: Token) -> StoreService:
-        """Return a view of the service that acts for the token's user, for as long as the token is valid."""
-        view = self.on_behalf_of("")
-        view.token = token
-        return view
-
-    @property
-    def caller(self) -> str | None:
-        """Return the user's name, "" for an anonymous caller, or None for the member. Raises InvalidToken."""
-        if self.token is not None and self.machine.auth.enabled:
-            return self.token.keeper.user(self.token.text)
-        return self._user
-
-    def as_member(self) -> StoreService:
-        return self.on_behalf_of(None)
-
-    @property
-    def auth(self) -> AuthService:
-        return AuthService(self)
-
+class StoreService(Proposer):
     @property
     def cluster(self) -> ClusterService:
         return ClusterService(self.engine, self.auth.require_admin)
@@ -185,38 +98,6 @@ class StoreService:
             return f"rpc error: code = {name} desc = {error}"
         return ""
 
-    # -- about this member --
-
-    def raft(self) -> RaftStatus:
-        """Return the Raft status, cached for up to `STATUS_AGE_S`, since gathering it costs as much as a put."""
-        now = self._now()
-        if self._raft_status is None or now - self._raft_status_at > STATUS_AGE_S:
-            self._raft_status, self._raft_status_at = self.engine.status(), now
-        return self._raft_status
-
-    def header(self, revision: int | None = None) -> Header:
-        status = self.raft()
-        at = self.machine.store.revision if revision is None else revision
-        return Header(status.cluster_id, status.member_id, at, status.term)
-
-    @property
-    def has_leader(self) -> bool:
-        """Tell whether a leader is known. A cached "no" is checked again, or it would prolong the pause after an
-        election.
-        """
-        return self.raft().leader_id != 0 or self.engine.status().leader_id != 0
-
-    def require_leader(self) -> None:
-        """Raise NoLeader if none is known. This serves requests that ask not to wait for one (etcd's
-        `hasleader`)."""
-        if not self.has_leader:
-            raise NoLeader
-
-    def require_voter(self) -> None:
-        """Raise NeedsVoter if this member is a learner, as etcd does. A cached role alone never refuses."""
-        if self.raft().role is _LEARNER and self.engine.status().role is _LEARNER:
-            raise NeedsVoter
-
     # -- keys and values --
 
     async def range(self, request: RangeRequest, is_lazy: bool = False) -> RangeResponse:
@@ -243,14 +124,14 @@ class StoreService:
     def put(self, request: PutRequest, name: c.Name | None = None) -> Awaitable[PutResponse]:
         check_put(request)
         self.counters.put += 1
-        return self.write(request, name)
+        return quota.write(self, request, name)
 
     def delete_range(
         self, request: DeleteRangeRequest, name: c.Name | None = None
     ) -> Awaitable[DeleteRangeResponse]:
         check_delete(request)
         self.counters.delete += 1
-        return self.write(request, name)
+        return quota.write(self, request, name)
 
     async def txn(self, request: TxnRequest, name: c.Name | None = None) -> TxnResponse:
         has_ranges = check_txn(request, self.limits.txn_ops, MAX_NESTING)
@@ -266,8 +147,8 @@ class StoreService:
                 return await self.paced(self.machine.store.reading_txn(request, self.limits.txn_ops))
             return self.machine.store.txn(request, self.limits.txn_ops)
         if self.limits.txn_ops > MAX_TXN_OPS:
-            await version_switch.enable(self, data_version.LARGE_TRANSACTIONS)
-        response: TxnResponse = await self.write(request, name)
+            await capabilities.enable(self, data_version.LARGE_TRANSACTIONS)
+        response: TxnResponse = await quota.write(self, request, name)
         return response
 
     async def compact(self, request: CompactionRequest, name: c.Name | None = None) -> CompactionResponse:
@@ -283,7 +164,7 @@ class StoreService:
             await self.release()
         return response
 
-    # -- leases and the quota --
+    # -- leases --
 
     async def lease_grant(self, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
         return await lease_calls.grant(self, id, ttl_s, name)
@@ -302,9 +183,6 @@ class StoreService:
 
     async def lease_list(self) -> LeasesResponse:
         return await lease_calls.list_all(self)
-
-    async def guard_quota(self) -> None:
-        await quota_guard.watch_size(self)
 
     # -- maintenance --
 
@@ -361,6 +239,15 @@ class StoreService:
         whole = zlib.crc32(keys.hash_revision.to_bytes(8, "big"), keys.hash)
         return HashResponse(whole, keys.compact_revision, keys.hash_revision)
 
+    async def snapshot(self) -> AsyncIterator[tuple[bytes, int]]:
+        """Yield the pieces of a snapshot file, each with the bytes that remain. Other tasks run in between."""
+        await self.between_entries()
+        with closing(EtcdView(self.machine, self.engine.status())) as view:
+            for piece, remaining_bytes in snapshot_file.pieces(view):
+                if piece:
+                    yield piece, remaining_bytes
+                await asyncio.sleep(0)
+
     async def defragment(self) -> None:
         """Free compacted history now instead of in the background. The store has no database file to defragment."""
         await self.admit_maintenance()
@@ -377,97 +264,9 @@ class StoreService:
         await self.between_entries()
         self.auth.require_admin()
 
-    async def release(self) -> None:
-        """Free the memory of compacted history in steps, letting other tasks run in between."""
-        more, first_revision = True, self.machine.store.revision
-        while more:
-            more = self.machine.store.release_some(RELEASE_STEP)
-            has_writers = self.counters.proposals_pending or self.machine.store.revision > first_revision
-            await asyncio.sleep(_RELEASE_PAUSE_S if more and has_writers else 0)
-
-    # -- proposing and reading --
-
-    async def paced(self, work: Steps[_T]) -> _T:
-        """Run a generator to its end and return its result, letting other tasks run between its steps. The first
-        step runs at once; after that all callers take turns, one step in each iteration of the event loop.
-        """
-        with closing(work):
-            try:
-                next(work)
-                while True:
-                    async with self._slice_turn:
-                        await asyncio.sleep(0)
-                        next(work)
-            except StopIteration as end:
-                result: _T = end.value
-                return result
-
-    async def between_entries(self) -> None:
-        """Wait until the state machine is not in the middle of applying a log entry. Until then only keys can be
-        read.
-        """
-        while self.machine.is_midway:  # noqa: ASYNC110  # the state machine is pure, and has no event to wait for
-            await asyncio.sleep(_MIDWAY_POLL_S)
-
-    def write(self, command: c.Command, name: c.Name | None, check: _Check | None = None) -> Awaitable[Any]:
-        """Propose a write, or raise the NOSPACE alarm instead if it would reach the quota, as etcd does."""
-        cost_bytes = quota.cost_bytes(command)
-        if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.full_at_bytes:
-            return quota_guard.write_near_quota(self, command, name, check)
-        return self.propose(command, name, check)
-
-    async def propose(
-        self,
-        command: c.Command,
-        name: c.Name | None = None,
-        check: _Check | None = None,
-        attempts: int = MAX_ATTEMPTS,
-    ) -> Any:
-        """Replicate a command in the caller's name, and return its result. Raises RequestError.
-
-        `check` authorizes a command that the state machine does not authorize. The command names the revision of
-        the users and roles that it was checked against. If that is outdated, it is checked and proposed again.
-        """
-        data = c.encode(command)
-        if self.machine.auth.enabled:
-            await self.auth.admit(check or (lambda: self.caller))
-        auth_revision = self.machine.auth.revision
-        if (check is not None or self.machine.auth.enabled) and (caller := self.caller) is not None:
-            data = c.encode(As(caller, auth_revision, data))
-        if len(data) > self.limits.request_bytes:
-            raise RequestTooLarge
-        if name is not None:
-            data = c.encode(c.Named(*name, data))
-        self.counters.proposals_pending += 1
-        try:
-            result = await self.engine.propose(data, self.limits.request_timeout_s)
-        except RaftError as error:
-            self.counters.proposals_failed += 1
-            raise from_raft(error) from error
-        finally:
-            self.counters.proposals_pending -= 1
-        if isinstance(result, RequestError):
-            may_retry = attempts > 1 and auth_revision != self.machine.auth.revision
-            if may_retry and isinstance(result, OldRevision | UserEmpty):
-                return await self.propose(command, name, check, attempts - 1)
-            raise result.with_traceback(None)
-        return result
-
-    async def linearize(self) -> None:
-        try:
-            await self.engine.read_index(self.limits.request_timeout_s)
-        except RaftError as error:
-            self.counters.read_indexes_failed += 1
-            if self.engine.status().role is Role.LEARNER:
-                raise BadFeatureForLearner from error
-            raise from_raft(error) from error
-
     def _refuse_corrupt(self) -> None:
         if self.machine.alarms and self.machine.has_alarm("CORRUPT"):
             raise Corrupt
-
-
-RELEASE_STEP = 500  # compacted changes freed before other requests get their turn
 
 
 def _is_serializable(request: TxnRequest) -> bool:

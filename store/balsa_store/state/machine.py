@@ -25,7 +25,6 @@ from balsa_store.auth import authorize
 from balsa_store.auth import messages as auth
 from balsa_store.auth.errors import OldRevision, UserEmpty
 from balsa_store.auth.table import AuthTable
-from balsa_store.client.channel_codec import Refusal
 from balsa_store.data_version import Capability
 from balsa_store.errors import Corrupt
 from balsa_store.lease.table import Lease, LeaseTable
@@ -35,6 +34,7 @@ from balsa_store.mvcc.messages import (
     CompactionRequest,
     DeleteRangeRequest,
     PutRequest,
+    Refusal,
     Response,
     TxnRequest,
 )
@@ -47,6 +47,8 @@ from balsa_store.state import machine_snapshot
 from balsa_store.state.machine_snapshot import Alarm, MachineView
 from balsa_store.state.sessions import SessionTable
 from balsa_store.watch.hub import WatchHub
+
+RELEASE_STEP = 500  # compacted changes freed before other requests get their turn
 
 
 class LeaseResult(msgspec.Struct, tag=True):
@@ -300,11 +302,11 @@ class StoreMachine:
                 if command.compact_revision == self.store.compact_revision:
                     self.alarms.add((command.member_id, "NOSPACE"))
             case c.EnableConditions():
-                self._raise_version(data_version.CONDITIONS_VERSION)
+                self._switch_to(data_version.CONDITIONAL_COMMANDS.since)
             case c.SetDowngrade():
                 self.downgrade = command.target
             case c.SetVersion():
-                self._set_version(command.version)
+                self._switch_to(command.version)
             case c.OpenSession():
                 self.sessions.open(command.id)
             case c.ExpireSessions():
@@ -315,15 +317,13 @@ class StoreMachine:
                 return self._lease(command)
         return None
 
-    def _set_version(self, version: int) -> None:
-        if version > data_version.LATEST_VERSION:
+    def _switch_to(self, wanted: int) -> None:
+        version = data_version.after_switch(self.version, wanted)
+        if not data_version.is_readable(version):
             raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
-        self._raise_version(version)
-
-    def _raise_version(self, version: int) -> None:
         if not self.has(data_version.LEASE_STAMPS) and data_version.LEASE_STAMPS.is_in(version):
             self.leases.agree_on_stamps()
-        self.version = max(self.version, version)
+        self.version = version
 
     def _lease(self, command: c.Command) -> Result | Steps[Result]:
         match command:

@@ -11,15 +11,16 @@ import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
 from balsa_store.api import long_answers
+from balsa_store.api.channel.long_results import as_msgpack
 from balsa_store.api.gateway import encode, streams
 from balsa_store.api.grpc import responses
 from balsa_store.api.http import server
-from balsa_store.backup import snapshot_file
 from balsa_store.client import channel_codec, channel_frames
 from balsa_store.client.types import PutOp
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc import slices
 from balsa_store.mvcc.errors import KeyNotFound
+from balsa_store.mvcc.messages import Refusal
 from balsa_store.mvcc.slices import finished
 from balsa_store.service import watch_session
 from balsa_store.service.service import StoreService
@@ -118,7 +119,7 @@ def test_results_of_slices_are_kept_and_refusals_are_results(machine) -> None:
     named = c.Named(1, 2, 0, c.encode(refused))
     results = machine.apply(2, encoded(refused, named, *[DELETIONS["a named write"]] * 2, named))
     assert isinstance(results[0], KeyNotFound)
-    assert results[1] == results[4] == channel_codec.Refusal(KeyNotFound.code, KeyNotFound.message)
+    assert results[1] == results[4] == Refusal(KeyNotFound.code, KeyNotFound.message)
     assert results[2] == results[3] == kv.DeleteRangeResponse(machine.store.revision, len(KEYS))
 
 
@@ -127,7 +128,7 @@ async def test_midway_keys_are_read_as_before_and_leases_and_backups_wait(machin
     next(work)
     assert (await service.txn(kv.TxnRequest([kv.Compare(key=KEYS[0], version=1)]))).succeeded
     assert (await service.range(kv.RangeRequest(**ALL))).count == len(KEYS)
-    backup = snapshot_file.blobs(service)
+    backup = service.snapshot()
     waiting = [
         asyncio.ensure_future(each) for each in (service.lease_time_to_live(LEASE, True), anext(backup))
     ]
@@ -181,11 +182,11 @@ def test_long_answers_read_as_short_ones_do(machine) -> None:
         kv.TxnResponse(3, True, [*short, kv.TxnResponse(3, False, [found, deleted])]),
     ):
         assert long_answers.is_long(answer)
-        assert b"".join(finished(long_answers.as_protobuf(b"head", answer))) == responses.kv(b"head", answer)
-        assert b"".join(finished(long_answers.as_json(b"{}", answer))) == encode.encode_kv(b"{}", answer)
-        packed = b"".join(finished(long_answers.as_msgpack(answer)))
+        assert b"".join(finished(responses.long_kv(b"head", answer))) == responses.kv(b"head", answer)
+        assert b"".join(finished(encode.encode_long_kv(b"{}", answer))) == encode.encode_kv(b"{}", answer)
+        packed = b"".join(finished(as_msgpack(answer)))
         assert channel_codec.decode_result(packed) == channel_codec.result(answer)
-        for encoding in (partial(long_answers.as_protobuf, b""), partial(long_answers.as_json, b"{}")):
+        for encoding in (partial(responses.long_kv, b""), partial(encode.encode_long_kv, b"{}")):
             assert len(list(encoding(answer))) > 3
 
 

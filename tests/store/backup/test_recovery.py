@@ -14,7 +14,7 @@ from balsa_store.backup import recovery
 from balsa_store.client import StoreClient
 from balsa_store.member import main
 from balsa_store.raft.errors import Diverged, EntriesLost
-from balsa_store.service.service import STATUS_AGE_S
+from balsa_store.service.proposer import STATUS_AGE_S
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.support.waiting import eventually
@@ -186,7 +186,7 @@ async def test_a_stopped_members_log_is_replayed_only_beyond_its_snapshot(
 
 
 async def test_a_backup_of_a_directory_has_no_compacted_values(tls, tmp_path, monkeypatch):
-    monkeypatch.setattr("balsa_store.cli.snapshot_command.RELEASE_STEP", 1)
+    monkeypatch.setattr("balsa_store.backup.snapshot_file._RELEASE_STEP", 1)
     async with running_cluster(tmp_path, tls, 1) as cluster, cluster.client() as client:
         await client.put(b"released in the first step", b"")
         await client.put(b"k", b"an overwritten value")

@@ -78,7 +78,7 @@ def test_an_empty_file_or_a_snapshot_of_the_same_revision_is_replaced_without_a_
 
 async def test_a_snapshot_is_streamed_in_pieces_of_its_bound(monkeypatch):
     monkeypatch.setattr(snapshot_file, "BLOB_BYTES", 8192)
-    *whole, _, digest = [len(piece) async for piece, _ in snapshot_file.blobs(Fixture().service)]
+    *whole, _, digest = [len(piece) async for piece, _ in Fixture().service.snapshot()]
     assert (set(whole), digest) == ({8192}, snapshot_file.DIGEST_BYTES)
 
 

@@ -18,6 +18,7 @@ from balsa_store.client.errors import (
 )
 from balsa_store.client.login import Login, Token
 from balsa_store.client.session import Session
+from balsa_store.mvcc.messages import Refusal
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -62,7 +63,7 @@ async def test_a_client_that_wants_no_session_asks_for_none():
 
 async def test_a_refusal_is_the_error_that_it_names():
     store = Store()
-    store.outcomes = [(0, codec.Refusal(Code.NOT_FOUND, "etcdserver: requested lease not found"))]
+    store.outcomes = [(0, Refusal(Code.NOT_FOUND, "etcdserver: requested lease not found"))]
     with pytest.raises(LeaseNotFound):
         await store.write()
 
@@ -76,7 +77,7 @@ async def test_an_expired_session_is_replaced_once_however_late_a_write_learns_o
 @pytest.mark.parametrize("message", ["revision of auth store is old", "user name is empty"])
 async def test_a_write_that_a_change_of_users_has_overtaken_is_sent_under_a_new_number(message):
     store = Store()
-    refusal = (0, codec.Refusal(Code.INVALID_ARGUMENT, f"etcdserver: {message}"))
+    refusal = (0, Refusal(Code.INVALID_ARGUMENT, f"etcdserver: {message}"))
     store.outcomes = [refusal] * 4
     assert await store.write() == (1, 5, 5)
     store.outcomes = [refusal] * 5

@@ -8,7 +8,7 @@ from balsa_store.data_version import CONDITIONS_VERSION
 from balsa_store.mvcc.errors import NoSpace
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from balsa_store.service.limits import Limits
-from balsa_store.service.quota import cost_bytes
+from balsa_store.service.quota import cost_bytes, watch_size
 from balsa_store.service.service import StoreService
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import LeaseKeeper
@@ -28,7 +28,7 @@ def service() -> StoreService:
 
 @pytest.fixture
 async def guarded(virtual_time, service):
-    guard = asyncio.create_task(service.guard_quota())
+    guard = asyncio.create_task(watch_size(service))
     await asyncio.sleep(0)
     yield service
     guard.cancel()

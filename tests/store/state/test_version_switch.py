@@ -4,7 +4,7 @@ import pytest
 
 from balsa_store.auth import messages as m
 from balsa_store.data_version import LATEST_VERSION, LEASE_STAMPS, NAMED_WRITES, PROTOCOL_VERSION, is_readable
-from balsa_store.state import version_switch
+from balsa_store.service import capabilities
 from tests.store.api.doubles import instant_service
 
 
@@ -19,17 +19,17 @@ async def with_authentication():
 
 
 async def test_a_user_can_enable_named_writes_with_authentication_on(with_authentication):
-    assert await version_switch.enable(with_authentication.on_behalf_of("root"), NAMED_WRITES)
+    assert await capabilities.enable(with_authentication.on_behalf_of("root"), NAMED_WRITES)
 
 
 async def test_a_member_can_enable_conditions_with_authentication_on(with_authentication):
-    assert await version_switch.enable(with_authentication.as_member(), LEASE_STAMPS)
+    assert await capabilities.enable(with_authentication.as_member(), LEASE_STAMPS)
 
 
 async def test_a_capability_that_the_cluster_has_needs_no_further_entry():
     service = instant_service()
     for _ in range(2):
-        assert await version_switch.enable(service, LEASE_STAMPS)
+        assert await capabilities.enable(service, LEASE_STAMPS)
     assert service.engine.index == 1
 
 

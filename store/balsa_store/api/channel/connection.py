@@ -16,6 +16,7 @@ from balsa_base.program import eager, logs
 from balsa_store.api import long_answers
 from balsa_store.api.call_metrics import Calls
 from balsa_store.api.channel import named_writes
+from balsa_store.api.channel.long_results import as_msgpack
 from balsa_store.api.http.server import Server
 from balsa_store.client import channel_codec as codec
 from balsa_store.client import channel_frames as frames
@@ -88,7 +89,7 @@ class ChannelConnection(asyncio.Protocol):
                 name, handler = _METHODS[type(request)]
                 response = await self._calls.count(name, handler, self._service, request)
                 if long_answers.is_long(response):
-                    await self._answer_long(number, long_answers.as_msgpack(response))
+                    await self._answer_long(number, as_msgpack(response))
                     return
                 payload = codec.encode(codec.result(response))
             kind = frames.RESULT

@@ -19,16 +19,17 @@ import msgspec
 from balsa_base.program import logs
 from balsa_store.api import long_answers
 from balsa_store.api.call_metrics import Calls
+from balsa_store.api.channel.long_results import as_msgpack
 from balsa_store.client import channel_codec as codec
 from balsa_store.data_version import NAMED_WRITES
 from balsa_store.errors import BadRequest, SessionExpired, Unimplemented
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.raft.interface import Role
+from balsa_store.service import capabilities
 from balsa_store.service.methods import full_name
 from balsa_store.service.service import StoreService
 from balsa_store.state import log_commands as c
-from balsa_store.state import version_switch
 from balsa_store.state.machine import LeaseResult
 
 _SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
@@ -76,8 +77,8 @@ async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
     if isinstance(result, kv.CompactionResponse):
         return codec.encode(codec.Done(result.revision))
     if long_answers.is_long(result):
-        return b"".join(await service.paced(long_answers.as_msgpack(result)))
-    return codec.encode(result if isinstance(result, codec.Refusal) else codec.result(result))
+        return b"".join(await service.paced(as_msgpack(result)))
+    return codec.encode(result if isinstance(result, kv.Refusal) else codec.result(result))
 
 
 async def _is_switched_on(service: StoreService) -> bool:
@@ -89,7 +90,7 @@ async def _is_switched_on(service: StoreService) -> bool:
 async def _switch_on(service: StoreService) -> None:
     """Enable deduplicated writes by raising the cluster's protocol version, if all members support it.
     Raises RequestError."""
-    if not await version_switch.enable(service, NAMED_WRITES):
+    if not await capabilities.enable(service, NAMED_WRITES):
         raise Unimplemented("balsa: named writes begin when all members can read them")
     _log.info("all members read named writes", version=NAMED_WRITES.since)
 

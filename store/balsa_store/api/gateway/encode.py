@@ -8,11 +8,12 @@ orjson.
 from __future__ import annotations
 
 from binascii import b2a_base64
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import orjson
 
+from balsa_store.api.long_answers import Answer, in_pieces
 from balsa_store.mvcc.messages import (
     CompactionResponse,
     DeleteRangeResponse,
@@ -22,6 +23,7 @@ from balsa_store.mvcc.messages import (
     Record,
     TxnResponse,
 )
+from balsa_store.mvcc.slices import Steps
 from balsa_store.raft.interface import Member
 from balsa_store.service.messages import (
     AlarmResponse,
@@ -132,6 +134,32 @@ def inner_header(response: KvResponse) -> bytes:
 
 
 # -- watches --
+
+
+def encode_long_kv(header: bytes, response: Answer) -> Steps[list[bytes]]:
+    """Encode a long range, delete or transaction response as pieces of JSON, yielding between slices of its list.
+    The pieces add up to the usual encoding.
+    """
+    start = b'{"header":' + header
+    if isinstance(response, RangeResponse) and response.kvs:
+        end = range_json(header, b"", response)[len(start) :]
+        return [start, b',"kvs":', *(yield from _json_list(response.kvs)), end]
+    if isinstance(response, DeleteRangeResponse) and response.prev_kvs:
+        start = encode_kv(header, DeleteRangeResponse(response.revision, response.deleted))[:-1]
+        return [start, b',"prev_kvs":', *(yield from _json_list(response.prev_kvs)), b"}"]
+    if isinstance(response, TxnResponse) and response.responses:
+        start = encode_kv(header, TxnResponse(response.revision, response.succeeded, []))[:-1]
+        pieces = [start, b',"responses":[']
+        for each in response.responses:
+            inner = yield from encode_long_kv(inner_header(each), each)
+            pieces += [b'{"%b":' % OPERATION_NAMES[type(each)], *inner, b"},"]
+        return [*pieces[:-1], b"}]}"]
+    return [encode_kv(header, response)]
+
+
+def _json_list(records: Sequence[Record]) -> Steps[list[bytes]]:
+    pieces = yield from in_pieces(lambda part: b"," + b",".join(map(encode_record, part)), records)
+    return [b"[" + pieces[0][1:], *pieces[1:], b"]"]
 
 
 def encode_event(event: Event, prev_kv: bool) -> bytes:

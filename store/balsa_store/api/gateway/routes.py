@@ -171,7 +171,7 @@ class JsonGateway:
             response = await handler(service, message)
             header = encode.encode_header(self._service.header(getattr(response, "revision", None)))
             if long_answers.is_long(response):
-                return Response(200, b"", rest=await service.paced(long_answers.as_json(header, response)))
+                return Response(200, b"", rest=await service.paced(encode.encode_long_kv(header, response)))
             return Response(200, encoder(header, response))
         finally:
             self._in_flight -= 1

@@ -21,7 +21,6 @@ from balsa_store.api.gateway.names import decode
 from balsa_store.api.gateway.routes import StreamHandler, error_line
 from balsa_store.api.http.parser import Request as HttpRequest
 from balsa_store.api.http.server import Stream
-from balsa_store.backup.snapshot_file import blobs
 from balsa_store.client import channel_frames as frames
 from balsa_store.errors import BadRequest, TooManyRequests
 from balsa_store.mvcc.errors import RequestError
@@ -153,7 +152,7 @@ class JsonStreams:
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
         stream.attach(lambda _: None, lambda: None)  # Otherwise the stream would keep the request's body.
         await self._for_caller(request).admit_maintenance()
-        async for blob, remaining in blobs(self._service):
+        async for blob, remaining in self._service.snapshot():
             await stream.write(self._blob(blob, remaining))
 
     def _blob(self, data: bytes, remaining: int) -> bytes:

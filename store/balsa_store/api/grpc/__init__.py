@@ -5,7 +5,6 @@ header_block   the headers of a call
 connection  the server's side of an HTTP/2 connection, bytes in and events out     (pure)
 events, keepalive   its events, and its limit on pings
 compression   expands messages that come with gzip                             (pure)
-protobuf    the wire format of messages                                            (pure)
 requests, responses   etcd's messages: field numbers of what comes and what goes   (pure)
 server      the asyncio protocol: one task per `call`
 unary, watch, streams   what each method of etcd's services does; `auth_rows` for Auth, Lock and Election

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from balsa_base.encodings.protobuf import bytes_field, message_field, number_field, text_field
-from balsa_store.api.grpc import responses as encode
 from balsa_store.mvcc.messages import Record
+from balsa_store.protobuf import records
 from balsa_store.service.auth_messages import (
     AuthStatusResponse,
     NamesResponse,
@@ -40,7 +40,7 @@ def response(header: bytes, answer: Any) -> bytes:
 
 
 def leader(header: bytes, record: Record) -> bytes:
-    return header + message_field(2, encode.record(record))
+    return header + message_field(2, records.record(record))
 
 
 def _permission(permission: Any) -> bytes:

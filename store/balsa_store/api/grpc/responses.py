@@ -5,10 +5,11 @@ Keys, events and headers are on the hot path, so they are put together with few 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import lru_cache
 
-from balsa_base.encodings.protobuf import bytes_field, message_field, number_field, text_field, varint
+from balsa_base.encodings.protobuf import BYTES, bytes_field, message_field, number_field, text_field, varint
+from balsa_store.api.long_answers import Answer, in_pieces
 from balsa_store.mvcc.messages import (
     CompactionResponse,
     DeleteRangeResponse,
@@ -18,6 +19,9 @@ from balsa_store.mvcc.messages import (
     Record,
     TxnResponse,
 )
+from balsa_store.mvcc.slices import Steps
+from balsa_store.protobuf import ALARMS
+from balsa_store.protobuf.records import VARINTS, key_values, record
 from balsa_store.raft.interface import Member
 from balsa_store.service.messages import (
     AlarmResponse,
@@ -34,24 +38,6 @@ from balsa_store.watch.stream import WatchResponse
 
 MEMBERS_KEPT = 16  # cached member identities; a process has one, and may have had others before
 
-ALARMS = {"NONE": 0, "NOSPACE": 1, "CORRUPT": 2}
-
-_VARINTS_KEPT = 4096
-_LOW_BITS = [bytes((0x80 | low,)) for low in range(0x80)]  # the first byte of a longer varint
-
-
-class _Varints(dict[int, bytes]):
-    """The encodings of recent numbers."""
-
-    def __missing__(self, number: int) -> bytes:
-        if len(self) >= _VARINTS_KEPT:
-            self.clear()
-        encoded = self[number] = varint(number)
-        return encoded
-
-
-_VARINTS = _Varints()
-
 
 def header_field(header: Header) -> bytes:
     """Encode etcd's ResponseHeader as protobuf field 1, which it is in every response."""
@@ -65,55 +51,21 @@ def _around_revision(cluster_id: int, member_id: int, term: int) -> tuple[bytes,
     return number_field(1, cluster_id) + number_field(2, member_id), number_field(4, term)
 
 
-def record(record: Record) -> bytes:
-    return _key_values((record,))[0]
-
-
 def records(records: Sequence[Record]) -> bytes:
     """Encode records as the repeated field 2 of a range's response."""
-    return _repeated(b"\x12", _key_values(records))
-
-
-def _key_values(records: Iterable[Record]) -> list[bytes]:
-    """Encode each record as a KeyValue.
-
-    A call for each number would take most of the time. So numbers are looked up, a revision in two parts, and
-    those that equal the previous record's are used again.
-    """
-    encoded, join, varints = [], b"".join, _VARINTS
-    key_bytes = value_bytes = version = -1
-    head = tail = b""
-    for each in records:
-        key, value, at = each.key, each.value, each.mod_revision
-        if len(key) != key_bytes:
-            head = b"\x0a" + varints[key_bytes := len(key)]
-        created = modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
-        if len(value) != value_bytes or each.version != version:
-            value_bytes, version = len(value), each.version
-            tail = (b" " + varints[version] if version else b"") + (
-                b"*" + varints[value_bytes] if value else b""
-            )
-        if version:
-            if each.create_revision != at:
-                at = each.create_revision
-                created = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
-            body = join((head, key, b"\x10", created, b"\x18", modified, tail, value))
-        else:
-            body = join((head, key, b"\x18", modified, tail, value))
-        encoded.append(body + b"0" + varints[each.lease] if each.lease else body)
-    return encoded
+    return _repeated(b"\x12", key_values(records))
 
 
 def _repeated(tag: bytes, messages: list[bytes]) -> bytes:
     pieces = [tag] * (3 * len(messages))
-    pieces[1::3] = map(_VARINTS.__getitem__, map(len, messages))
+    pieces[1::3] = map(VARINTS.__getitem__, map(len, messages))
     pieces[2::3] = messages
     return b"".join(pieces)
 
 
 def previous_records(records: Sequence[Record]) -> bytes:
     """Encode records as the repeated field 3 of a deletion's response."""
-    return _repeated(b"\x1a", _key_values(records))
+    return _repeated(b"\x1a", key_values(records))
 
 
 # -- keys and values --
@@ -160,13 +112,36 @@ def inner_header(response: KvResponse) -> bytes:
     return message_field(1, inside)
 
 
+def long_kv(header: bytes, response: Answer) -> Steps[list[bytes]]:
+    """Encode a response as `kv` does, but in pieces, and yield between them."""
+    match response:
+        case RangeResponse():
+            kvs = yield from in_pieces(records, response.kvs)
+            return [header, *kvs, range_message(b"", b"", response)]
+        case DeleteRangeResponse():
+            previous = yield from in_pieces(previous_records, response.prev_kvs)
+            return [header, number_field(2, response.deleted), *previous]
+        case TxnResponse():
+            pieces = [header, number_field(2, response.succeeded)]
+            for each in response.responses:
+                inner = yield from long_kv(inner_header(each), each)
+                pieces += _field(3, _field(OPERATIONS[type(each)], inner))
+            return pieces
+        case PutResponse():
+            return [kv(header, response)]
+
+
+def _field(number: int, pieces: list[bytes]) -> list[bytes]:
+    return [varint(number << 3 | BYTES) + varint(sum(map(len, pieces))), *pieces]
+
+
 # -- watches --
 
 
 def events(events: list[Event], prev_kv: bool) -> list[bytes]:
     """Encode each event as field 11 of a watch's response."""
-    encoded, varints = [], _VARINTS
-    for each, changed in zip(events, _key_values([each.record for each in events]), strict=True):
+    encoded, varints = [], VARINTS
+    for each, changed in zip(events, key_values([each.record for each in events]), strict=True):
         head = (b"\x12" if each.record.version else b"\x08\x01\x12") + varints[len(changed)]
         rest = changed + message_field(3, record(each.prev.plain())) if prev_kv and each.prev else changed
         encoded.append(b"".join((b"Z", varints[len(head) + len(rest)], head, rest)))

@@ -11,7 +11,6 @@ from balsa_store.api.grpc import responses as encode
 from balsa_store.api.grpc.auth_rows import leader
 from balsa_store.api.grpc.call import Call, CallReset, framed
 from balsa_store.api.grpc.unary import health, read_message
-from balsa_store.backup.snapshot_file import blobs
 from balsa_store.mvcc import messages as kv
 from balsa_store.service import messages as m
 from balsa_store.service.auth_messages import LeaderRequest
@@ -60,7 +59,7 @@ async def range_stream(service: StoreService, call: Call) -> None:
 async def snapshot(service: StoreService, call: Call) -> None:
     await call.next()
     await service.admit_maintenance()
-    async for blob, remaining_bytes in blobs(service):
+    async for blob, remaining_bytes in service.snapshot():
         header = encode.header_field(service.header())
         await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))
     call.finish()

@@ -92,5 +92,5 @@ async def answer_to(service: StoreService, row: Row, head: Head, message: bytes)
     revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
     header = encode.header_field(service.header(revision))  # None means the current revision
     if long_answers.is_long(response):
-        return await service.paced(long_answers.as_protobuf(header, response))
+        return await service.paced(encode.long_kv(header, response))
     return encoder(header, response)

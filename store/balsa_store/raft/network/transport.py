@@ -26,7 +26,7 @@ from balsa_base.program.overload import stretched
 from balsa_base.program.ticks import IDLE_S, until_tick
 from balsa_base.transport import tls_layer
 from balsa_base.transport.tls_layer import common_name
-from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION, is_readable
+from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION, common, is_readable
 from balsa_store.raft.codec import LENGTH, FrameReader, Message, decode, encode
 from balsa_store.raft.errors import ProtocolError
 from balsa_store.raft.interface import Member
@@ -321,7 +321,7 @@ class PeerTransport:
         is not connected counts as reading `PROTOCOL_VERSION`.
         """
         links = (self._links.get(peer) for peer in self._members if peer != self._member_id)
-        return min([LATEST_VERSION, *(link.version if link else PROTOCOL_VERSION for link in links)])
+        return common(link.version if link else PROTOCOL_VERSION for link in links)
 
     def _must_redial(self, peer: int, before: Mapping[int, Member]) -> bool:
         known, now = before.get(peer), self._members.get(peer)

@@ -14,6 +14,7 @@ from balsa_store.api.grpc import (
     responses,
 )
 from balsa_store.mvcc.messages import PutRequest, Record
+from balsa_store.protobuf import records as wire
 from balsa_store.protobuf.reader import read
 
 EDGES = [2**bits + offset for bits in (7, 14, 21) for offset in (-1, 0, 1)]
@@ -34,11 +35,11 @@ def test_lengths_are_read(size):
 
 
 def test_records_in_a_row_have_the_bytes_that_protobuf_gives_them(monkeypatch) -> None:
-    monkeypatch.setattr(responses, "_VARINTS_KEPT", 4)
-    monkeypatch.setattr(responses, "_VARINTS", responses._Varints())
+    monkeypatch.setattr(wire, "_VARINTS_KEPT", 4)
+    wire.VARINTS.clear()
     revisions = (1, 127, 128, 2**14, 2**40 + 5)
     fields = product((b"k", b"k" * 200), (b"", b"v", b"v" * 128), revisions, revisions, (1, 300), (0, -5))
     records = [*starmap(Record, fields), Record(b"k", b"", 0, 200, 0)]
     random.Random(0).shuffle(records)
     assert responses.records(records) == pb.RangeResponse(kvs=map(asdict, records)).SerializeToString()
-    assert len(responses._VARINTS) <= 4
+    assert len(wire.VARINTS) <= 4

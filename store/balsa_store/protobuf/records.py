@@ -1,0 +1,58 @@
+"""Encodes records as etcd's KeyValue messages. This is on the hot path of ranges and watches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from balsa_base.encodings.protobuf import varint
+from balsa_store.mvcc.messages import Record
+
+_VARINTS_KEPT = 4096
+_LOW_BITS = [bytes((0x80 | low,)) for low in range(0x80)]  # the first byte of a longer varint
+
+
+class _Varints(dict[int, bytes]):
+    """The encodings of recent numbers."""
+
+    def __missing__(self, number: int) -> bytes:
+        if len(self) >= _VARINTS_KEPT:
+            self.clear()
+        encoded = self[number] = varint(number)
+        return encoded
+
+
+VARINTS = _Varints()
+
+
+def record(record: Record) -> bytes:
+    return key_values((record,))[0]
+
+
+def key_values(records: Iterable[Record]) -> list[bytes]:
+    """Encode each record as a KeyValue.
+
+    A call for each number would take most of the time. So numbers are looked up, a revision in two parts, and
+    those that equal the previous record's are used again.
+    """
+    encoded, join, varints = [], b"".join, VARINTS
+    key_bytes = value_bytes = version = -1
+    head = tail = b""
+    for each in records:
+        key, value, at = each.key, each.value, each.mod_revision
+        if len(key) != key_bytes:
+            head = b"\x0a" + varints[key_bytes := len(key)]
+        created = modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
+        if len(value) != value_bytes or each.version != version:
+            value_bytes, version = len(value), each.version
+            tail = (b" " + varints[version] if version else b"") + (
+                b"*" + varints[value_bytes] if value else b""
+            )
+        if version:
+            if each.create_revision != at:
+                at = each.create_revision
+                created = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
+            body = join((head, key, b"\x10", created, b"\x18", modified, tail, value))
+        else:
+            body = join((head, key, b"\x18", modified, tail, value))
+        encoded.append(body + b"0" + varints[each.lease] if each.lease else body)
+    return encoded
