@@ -21,10 +21,10 @@ def remedy(error: str) -> str:
 
 def explained(error: str, names: Mapping[int, str]) -> str:
     """Explain one of the errors in a member's status if it is the CORRUPT alarm, or else return ""."""
-    if (found := _CORRUPT.fullmatch(error)) is None:
+    if (alarm := _CORRUPT.fullmatch(error)) is None:
         return ""
     cause = "the members' keys differ, and no majority agrees"
-    if member_id := int(found[1]):
+    if member_id := int(alarm[1]):
         cause = f"the keys of {names.get(member_id) or f'member {member_id:x}'} differ from the majority's"
     return manual.located(
         f"The store refuses requests under the alarm CORRUPT: {cause}. See docs/guides/store-recovery.md."

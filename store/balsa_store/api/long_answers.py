@@ -26,9 +26,9 @@ def _count(response: object) -> int:
         return len(response.prev_kvs)
     count = 0
     if type(response) is TxnResponse:
-        for each in response.responses:
-            if type(each) is not PutResponse:
-                count += _count(each)
+        for nested in response.responses:
+            if type(nested) is not PutResponse:
+                count += _count(nested)
     return count
 
 

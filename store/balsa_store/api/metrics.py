@@ -85,11 +85,11 @@ class Metrics(Collector):
 
     def _server_counters(self) -> Rows:
         counters = self._service.counters
-        servers = [each for each in (self.server, *self.other_servers) if each is not None]
+        servers = [server for server in (self.server, *self.other_servers) if server is not None]
         leader_changes = self._service.engine.status().leader_changes
         received, sent = (
-            sum(each.received_bytes for each in servers),
-            sum(each.sent_bytes for each in servers),
+            sum(server.received_bytes for server in servers),
+            sum(server.sent_bytes for server in servers),
         )
         return (
             ("etcd_server_leader_changes_seen", "Changes of the leader seen.", leader_changes),
@@ -177,18 +177,18 @@ class Metrics(Collector):
     def _network(self) -> Iterator[Metric]:
         peers = {f"{id:x}": stats for id, stats in self._peers().items()}
         counters: tuple[tuple[str, str, str, Callable[[PeerStats], int]], ...] = (
-            ("etcd_network_peer_sent_bytes", "Bytes to a peer.", "To", lambda each: each.sent_bytes),
+            ("etcd_network_peer_sent_bytes", "Bytes to a peer.", "To", lambda stats: stats.sent_bytes),
             (
                 "etcd_network_peer_received_bytes",
                 "Bytes from a peer.",
                 "From",
-                lambda each: each.received_bytes,
+                lambda stats: stats.received_bytes,
             ),
             (
                 "etcd_network_peer_sent_failures",
                 "Messages that did not leave.",
                 "To",
-                lambda each: each.failures,
+                lambda stats: stats.failures,
             ),
         )
         for name, text, label, value in counters:

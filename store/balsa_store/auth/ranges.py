@@ -19,7 +19,7 @@ def key_range(key: bytes, range_end: bytes) -> Range:
 def merge(ranges: Iterable[Range]) -> list[Range]:
     """Merge ranges that overlap or touch, and return them sorted."""
     merged: list[Range] = []
-    for start, end in sorted(ranges, key=lambda each: each[0]):
+    for start, end in sorted(ranges, key=lambda key_range: key_range[0]):
         if merged and (merged[-1][1] is None or start <= merged[-1][1]):
             last_start, last_end = merged[-1]
             merged[-1] = last_start, None if last_end is None or end is None else max(last_end, end)

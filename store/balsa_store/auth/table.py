@@ -206,7 +206,9 @@ class AuthTable:
 
 
 def _without_range(permissions: Iterable[Permission], key: bytes, range_end: bytes) -> list[Permission]:
-    return [each for each in permissions if (each.key, each.range_end) != (key, range_end)]
+    return [
+        permission for permission in permissions if (permission.key, permission.range_end) != (key, range_end)
+    ]
 
 
 def _sort_key(permission: Permission) -> tuple[bytes, bytes]:

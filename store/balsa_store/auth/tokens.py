@@ -30,14 +30,14 @@ class TokenTable:
     def user(self, token: str, now: float) -> str | None:
         """Return the token's user and restart its TTL, or return None if it is unknown or has expired."""
         key = digest(token)
-        found = self._tokens.pop(key, None)
-        if found is None or found[1] <= now:
+        grant = self._tokens.pop(key, None)
+        if grant is None or grant[1] <= now:
             return None
-        self._tokens[key] = found[0], now + self._ttl_s
-        return found[0]
+        self._tokens[key] = grant[0], now + self._ttl_s
+        return grant[0]
 
     def drop_user(self, user: str) -> None:
-        self._tokens = {key: each for key, each in self._tokens.items() if each[0] != user}
+        self._tokens = {key: grant for key, grant in self._tokens.items() if grant[0] != user}
 
     def clear(self) -> None:
         self._tokens.clear()

@@ -105,7 +105,7 @@ class Reader:
 
     def _find_meta(self) -> Meta:
         """Return the newer of the file's two meta pages, skipping a damaged one. Raises BadFile."""
-        found: list[Meta] = []
+        metas: list[Meta] = []
         failure = BadFile("not a bbolt file")
         for offset in (0, *PAGE_SIZES):
             try:
@@ -115,10 +115,10 @@ class Reader:
                     failure = error
                 continue
             if offset in (0, meta.page_bytes):
-                found.append(meta)
-        if not found:
+                metas.append(meta)
+        if not metas:
             raise failure
-        return max(found, key=lambda meta: meta.txid)
+        return max(metas, key=lambda meta: meta.txid)
 
     def _root_buckets(self) -> Iterator[tuple[bytes, bytes]]:
         for flags, key, value in self._walk_entries(self._meta.root, 0):

@@ -97,13 +97,13 @@ def result(response: kv.Response, is_nested: bool = False) -> t.Response:
     if isinstance(response, kv.TxnResponse):
         revision = 0 if is_nested else response.revision  # as etcd and the other transports answer
         return t.TxnResponse(
-            revision, response.succeeded, [result(each, True) for each in response.responses]
+            revision, response.succeeded, [result(nested, True) for nested in response.responses]
         )
     if isinstance(response, kv.PutResponse):
         return t.PutResponse(response.revision, _key_value(response.prev_kv) if response.prev_kv else None)
     if isinstance(response, kv.RangeResponse):
-        found = [*map(_key_value, response.kvs)]
-        return t.RangeResponse(response.revision, found, response.more, response.count)
+        kvs = [*map(_key_value, response.kvs)]
+        return t.RangeResponse(response.revision, kvs, response.more, response.count)
     assert isinstance(response, kv.DeleteRangeResponse)
     return t.DeleteRangeResponse(response.revision, response.deleted, [*map(_key_value, response.prev_kvs)])
 

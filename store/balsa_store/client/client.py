@@ -236,7 +236,7 @@ class StoreClient:
         If `endpoint` is given, that member answers from its own knowledge, even without a leader.
         Without `needs_leader`, any member does."""
         path = "/v3/cluster/member/list"
-        named = [each for each in self._transport.endpoints.all if each.url == endpoint]
+        named = [candidate for candidate in self._transport.endpoints.all if candidate.url == endpoint]
         if endpoint and not named:
             raise ValueError(f"{endpoint} is no endpoint of this client")
         request = {"linearizable": True} if linearizable else {}
@@ -339,12 +339,14 @@ class StoreClient:
         status = await self.status(timeout_s=timeout_s)
         if status.quota_bytes:
             return status.quota_bytes
-        member = next(each for each in self._transport.endpoints.all if each.url == status.endpoint)
+        member = next(
+            endpoint for endpoint in self._transport.endpoints.all if endpoint.url == status.endpoint
+        )
         metrics = await self._transport.ask(member, "GET", "/metrics", b"", timeout_s)
-        found = re.search(
+        gauge = re.search(
             rb"^etcd_server_quota_backend_bytes (-?[0-9.]+(?:e\+[0-9]+)?)$", metrics.body, re.MULTILINE
         )
-        return int(float(found[1])) if found else 0
+        return int(float(gauge[1])) if gauge else 0
 
     async def raft_view(self, endpoint: str, timeout_s: float = 2.0) -> dict[str, Any]:
         """Return one member's role, last entries and recent votes. It needs no leader. Members of etcd have
@@ -381,10 +383,10 @@ class StoreClient:
             metrics = await self._transport.ask(member, "GET", "/metrics", b"", timeout_s)
             with suppress(StoreError):  # this call needs a leader
                 alarms = public_status.alarms(await send("/v3/maintenance/alarm"))
-            if found := public_status.status(
+            if from_metrics := public_status.status(
                 member.url, header, metrics.body.decode(errors="replace"), alarms
             ):
-                return found
+                return from_metrics
             raise
 
     async def _read(self, path: str, request: dict[str, Any]) -> bytes:

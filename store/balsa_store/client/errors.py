@@ -146,11 +146,11 @@ def from_reason(reason: str) -> StoreError:
     """Turn a watch's cancel reason into an error. A gRPC status in it is decoded; unknown text is Unavailable."""
     if "watcher range is empty" in reason:
         return InvalidArgument(reason)
-    found = _REASON.fullmatch(reason)
-    if found is None:
+    parts = _REASON.fullmatch(reason)
+    if parts is None:
         return Unavailable(reason or "the store cancelled the watch")
-    name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", found[1]).upper()
-    return from_status(getattr(Code, name, Code.UNKNOWN), found[2])
+    name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", parts[1]).upper()
+    return from_status(getattr(Code, name, Code.UNKNOWN), parts[2])
 
 
 def describe(error: StoreError) -> str:

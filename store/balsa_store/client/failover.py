@@ -235,7 +235,7 @@ class _Race(Generic[T]):
         try:
             while self._open or self._clock() < self._deadline:
                 await self._wait()
-                for future in [each for each in self._open if each.done()]:
+                for future in [task for task in self._open if task.done()]:
                     if self._has_won(future):
                         return future.result()
                 self._end_in_outage(now := self._clock())
@@ -273,7 +273,7 @@ class _Race(Generic[T]):
         was_received = self._lost is not None or self._failure.code is not None
         if not self._is_write and was_received:
             return usual  # the read may be too large to finish in time
-        served_at = max(each.served_at for each in self._failover.endpoints.all)
+        served_at = max(endpoint.served_at for endpoint in self._failover.endpoints.all)
         return max(usual, min(served_at + self._timeout_s, self._began + self._failover.longest_timeout_s))
 
     def _next_at(self) -> float:
@@ -293,7 +293,7 @@ class _Race(Generic[T]):
         wait_s = min(min(self._next_at(), self._deadline) - now, _TICK_S)
         if not self._open:
             await asyncio.sleep(wait_s + TIMER_RESOLUTION_S if wait_s > 0 else 0)
-        elif not any(each.done() for each in self._open):
+        elif not any(task.done() for task in self._open):
             timeout_s = (
                 max(wait_s, _POLL_S) if now < self._deadline else _TICK_S
             )  # attempts end by themselves
@@ -311,7 +311,7 @@ class _Race(Generic[T]):
     def _send(self, now: float) -> None:
         if self._latest is not None:
             self._latest.endpoint.avoid(now)
-        endpoint = self._failover.endpoints.pick(now, [each.endpoint for each in self._open.values()])
+        endpoint = self._failover.endpoints.pick(now, [attempt.endpoint for attempt in self._open.values()])
         sent = _Sent(endpoint, now, min(self._deadline, now + self._attempt_s))
         self._add(self._attempt(endpoint, self._attempts, now, sent.limit), sent)
 

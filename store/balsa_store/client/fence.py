@@ -64,7 +64,7 @@ class Fence:
             return False  # deleting an absent key leaves no trace in the history
         if write.key == self._key:
             return False  # the fence cannot guard itself
-        return all(isinstance(each, t.RangeOp) for each in operation.failure)
+        return all(isinstance(fallback, t.RangeOp) for fallback in operation.failure)
 
     async def noted(self, call: Awaitable[Any]) -> Any:
         """Await a store call, remember its response's revision, and return the response. The later that revision
@@ -153,7 +153,7 @@ class Fence:
             raise StoreError("too much was written meanwhile")
         for first in range(since, until, _READS_PER_TXN - 1):
             revisions = range(first, min(first + _READS_PER_TXN, until + 1))
-            reads = [t.RangeOp(key, revision=each, keys_only=True) for each in revisions]
+            reads = [t.RangeOp(key, revision=revision, keys_only=True) for revision in revisions]
             states = [*map(_mod_revision, (await self._repeat(t.TxnOp((), reads))).responses)]
             for revision, before, after in zip(revisions[1:], states, states[1:], strict=False):
                 if before == expected != after and await self._is_own(txn.success[0], revision):
@@ -162,8 +162,8 @@ class Fence:
 
     async def _is_own(self, write: t.Operation, revision: int) -> bool:
         assert isinstance(write, t.PutOp | t.DeleteOp)
-        found = (await self._repeat(t.RangeOp(write.key, revision=revision))).kvs
-        return [each.value for each in found] == ([write.value] if isinstance(write, t.PutOp) else [])
+        kvs = (await self._repeat(t.RangeOp(write.key, revision=revision))).kvs
+        return [kv.value for kv in kvs] == ([write.value] if isinstance(write, t.PutOp) else [])
 
 
 def _mod_revision(response: t.Response) -> int:

@@ -53,4 +53,4 @@ async def deletion(client: StoreClient, key: bytes, after_revision: int) -> None
 
 def keys_read(answer: t.TxnResponse) -> list[t.KeyValue]:
     """List the keys that a transaction has read."""
-    return [each for read in answer.responses if isinstance(read, t.RangeResponse) for each in read.kvs]
+    return [kv for read in answer.responses if isinstance(read, t.RangeResponse) for kv in read.kvs]

@@ -72,7 +72,7 @@ class Token:
 
     def is_refused(self, header: bytes, error: StoreError) -> bool:
         """Tell whether an error means that the auth token in `header` has expired, and if so forget that token."""
-        if error.code != Code.UNAUTHENTICATED and not any(each in error.message for each in OUTDATED):
+        if error.code != Code.UNAUTHENTICATED and not any(phrase in error.message for phrase in OUTDATED):
             return False
         if self.header == header:
             self.header = None

@@ -46,7 +46,7 @@ async def read(
         yield page
         if not page.more:
             return
-        size.seen(sum(len(each.value) for each in page.kvs), len(page.kvs))
+        size.seen(sum(len(kv.value) for kv in page.kvs), len(page.kvs))
         key, revision = page.kvs[-1].key + b"\0", revision or page.revision
 
 

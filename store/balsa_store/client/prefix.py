@@ -15,7 +15,9 @@ class Renaming:
 
     def __init__(self, prefixes: Mapping[bytes, bytes]) -> None:
         self._there = dict(prefixes)
-        self._here = {there: here for here, there in sorted(prefixes.items(), key=lambda each: -len(each[1]))}
+        self._here = {
+            there: here for here, there in sorted(prefixes.items(), key=lambda prefixes: -len(prefixes[1]))
+        }
 
     def stored(self, key: bytes) -> bytes:
         return _renamed(key, self._there)
@@ -24,7 +26,7 @@ class Renaming:
         """Return an operation or a comparison with its keys translated to those under which they are stored."""
         if isinstance(operation, t.TxnOp):
             parts = (operation.compares, operation.success, operation.failure)
-            return t.TxnOp(*([self.request(each) for each in part] for part in parts))
+            return t.TxnOp(*([self.request(operation) for operation in part] for part in parts))
         if isinstance(operation, t.PutOp):
             return replace(operation, key=self.stored(operation.key))
         return replace(operation, key=self.stored(operation.key), range_end=self.stored(operation.range_end))

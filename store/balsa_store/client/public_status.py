@@ -23,8 +23,8 @@ def status(url: str, header: codec.Header, metrics: str, errors: Sequence[str]) 
     """
 
     def gauge(name: str) -> int:
-        found = re.search(rf"^{name} (\d+(\.\d+)?(e\+\d\d)?)$", metrics, re.MULTILINE)
-        return int(float(found[1])) if found else 0
+        sample = re.search(rf"^{name} (\d+(\.\d+)?(e\+\d\d)?)$", metrics, re.MULTILINE)
+        return int(float(sample[1])) if sample else 0
 
     if not (version := re.search(r'^etcd_server_version\{server_version="(.+?)"', metrics, re.MULTILINE)):
         return None

@@ -102,6 +102,6 @@ class Session:
         except Unavailable as error:
             return error
         except StoreError:
-            is_balsa = any(each.offers_channel for each in self._endpoints.all)
+            is_balsa = any(endpoint.offers_channel for endpoint in self._endpoints.all)
             self._retry_at = asyncio.get_running_loop().time() + (_RETRY_S if is_balsa else _FOREIGN_RETRY_S)
         return None

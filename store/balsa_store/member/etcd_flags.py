@@ -75,7 +75,7 @@ LACKING = (
     Lacking("bcrypt-cost", "Balsa hashes passwords with a cost of 10", [str(cost) for cost in range(11)]),
     Lacking("wal-dir", "Balsa keeps the log in --data-dir"),
 )
-_LACKING_BY_NAME = {name: each for each in LACKING for name in each.names.split()}
+_LACKING_BY_NAME = {name: lacking for lacking in LACKING for name in lacking.names.split()}
 
 
 def refusal(name: str, value: str) -> str | None:

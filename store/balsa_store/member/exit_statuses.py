@@ -17,7 +17,7 @@ _STATUSES: dict[type[StorageError], int] = {Forgotten: EXIT_FORGOTTEN, Removed: 
 def fatal(error: BaseException | None, data_dir: Path | None = None) -> FatalError:
     """Turn the Raft engine's failure into a FatalError with the process's message and exit status. With `data_dir`,
     the message has the remedy where the member's data is the cause."""
-    status = next((each for kind, each in _STATUSES.items() if isinstance(error, kind)), None)
+    status = next((status for kind, status in _STATUSES.items() if isinstance(error, kind)), None)
     if data_dir is not None and (remedy := advice_after(error, data_dir)):
         return FatalError(f"{error}. {remedy}", status or 1)
     return FatalError(str(error), status) if status else FatalError(f"the consensus engine stopped: {error}")

@@ -51,7 +51,7 @@ def parser() -> Parser:
 
 def of_environment(environment: Mapping[str, str]) -> list[str]:
     """Turn variables such as ETCD_DATA_DIR into flags, as etcd does; those that name no flag are left alone."""
-    flags = (each for each in parser()._option_string_actions if each.startswith("--") and each != "--help")
+    flags = (flag for flag in parser()._option_string_actions if flag.startswith("--") and flag != "--help")
     variables = {flag: f"ETCD_{flag[2:].upper().replace('-', '_')}" for flag in flags}
     return [f"{flag}={environment[name]}" for flag, name in variables.items() if environment.get(name)]
 
@@ -333,8 +333,8 @@ def client_listeners(args: argparse.Namespace) -> dict[tuple[str, int], set[str]
     """Return the schemes that each host and port of --listen-client-urls serves. As in etcd, one port can serve
     both http and https. Raises FatalError."""
     schemes: dict[tuple[str, int], set[str]] = {}
-    for each in listen_addresses(args.listen_client_urls, "--listen-client-urls"):
-        schemes.setdefault((each.host, each.port), set()).add("https" if each.has_tls else "http")
+    for address in listen_addresses(args.listen_client_urls, "--listen-client-urls"):
+        schemes.setdefault((address.host, address.port), set()).add("https" if address.has_tls else "http")
     return schemes
 
 
@@ -412,7 +412,7 @@ def check(args: argparse.Namespace) -> None:
         raise FatalError("--guest-denied-prefixes and --guest-host need --guest-ca-file")
     retention(args)
     args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)
-    if any(each.has_tls for each in metrics_addresses(args)) or has_tls_clients(args):
+    if any(address.has_tls for address in metrics_addresses(args)) or has_tls_clients(args):
         _check_files(args, "", "clients")
     if not (is_alone(args) or has_plain_peers(args)):
         _check_files(args, "peer_", "other members")
@@ -439,9 +439,9 @@ def is_alone(args: argparse.Namespace) -> bool:
 
 def has_plain_peers(args: argparse.Namespace) -> bool:
     """Tell whether all members have `http://` peer URLs on loopback, and no peer certificates were given."""
-    urls = [urlsplit(url) for each in initial_cluster(args).values() for url in each]
-    is_local = all(each.scheme == "http" and each.hostname in LOOPBACK for each in urls)
-    listens = (urlsplit(each).hostname in LOOPBACK for each in split(args.listen_peer_urls))
+    urls = [urlsplit(url) for member_urls in initial_cluster(args).values() for url in member_urls]
+    is_local = all(url.scheme == "http" and url.hostname in LOOPBACK for url in urls)
+    listens = (urlsplit(url).hostname in LOOPBACK for url in split(args.listen_peer_urls))
     return is_local and all(listens) and not _has_peer_files(args)
 
 
@@ -475,7 +475,7 @@ def choose_durability(args: argparse.Namespace) -> None:
 
 
 def split(text: str) -> list[str]:
-    return [each.strip() for each in text.split(",") if each.strip()]
+    return [part.strip() for part in text.split(",") if part.strip()]
 
 
 def extra_request_bytes(args: argparse.Namespace) -> int:

@@ -69,7 +69,7 @@ class Frontends:
         self.servers: list[Server] = []
         self._regular = self._build(service)
         self._guest = self._build(self._guest_service()) if guest_authorities else self._regular
-        has_mixed_ports = any(len(each) > 1 for each in flags.client_listeners(args).values())
+        has_mixed_ports = any(len(schemes) > 1 for schemes in flags.client_listeners(args).values())
         self._plain = self._build(self._plain_service()) if has_mixed_ports else self._regular
 
     def accepting(
@@ -92,7 +92,7 @@ class Frontends:
         return ProtocolSelector(frontend.server, frontend.methods)
 
     def _guest_service(self) -> StoreService:
-        prefixes = (each.encode() for each in flags.split(self._args.guest_denied_prefixes))
+        prefixes = (prefix.encode() for prefix in flags.split(self._args.guest_denied_prefixes))
         service = GuestService(self._service, ReservedKeys(prefixes))
         if self._args.guest_host:
             service.client_url = partial(_with_host, self._args.guest_host)

@@ -41,12 +41,12 @@ async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: 
     """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + stretched(TIMEOUT_S)
-    found: Join | None = None
+    join: Join | None = None
     why: StoreError | None = None
     while loop.time() < deadline:
         for endpoint in endpoints:
             try:
-                found = await _ask(endpoint, tls)
+                join = await _ask(endpoint, tls)
             except PermissionDenied as error:
                 raise FatalError(
                     "--join-endpoints does not work while authentication is on, unless --join-cert-file and "
@@ -56,24 +56,26 @@ async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: 
             except StoreError as error:
                 why = error
             else:
-                if any(not member.started for member in _at(peer_urls, found)):
-                    return found
+                if any(not member.started for member in _at(peer_urls, join)):
+                    return join
         await asyncio.sleep(PAUSE_S)
-    if found is None:
+    if join is None:
         raise FatalError(f"--join-endpoints: the cluster does not answer: {why}")
-    if not _at(peer_urls, found):
+    if not _at(peer_urls, join):
         raise FatalError(
             f"the cluster has no member with the peer URL {', '.join(peer_urls)}; add this member first"
         )
-    return found  # the member has started before; opening the storage decides what follows
+    return join  # the member has started before; opening the storage decides what follows
 
 
 async def _ask(endpoint: str, tls: ssl.SSLContext) -> Join:
     """Ask one member for both the members and its applied index, so that the list matches that index."""
     async with StoreClient([endpoint], tls, request_timeout_s=stretched(ATTEMPT_TIMEOUT_S)) as client:
         members = [
-            Member(each.id, each.name, tuple(each.peer_urls), tuple(each.client_urls), each.is_learner)
-            for each in await client.members()
+            Member(
+                member.id, member.name, tuple(member.peer_urls), tuple(member.client_urls), member.is_learner
+            )
+            for member in await client.members()
         ]
         status = await client.status()
     return Join(status.cluster_id, members, status.raft_applied_index)

@@ -199,7 +199,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         work = _background(args, service, frontends.servers, leases, reloaders, loop.time)
         work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
         work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
-        tasks += [asyncio.create_task(each) for each in (*work, housekeeping.tend_scratch(scratch))]
+        tasks += [asyncio.create_task(chore) for chore in (*work, housekeeping.tend_scratch(scratch))]
         with power_loss.obeyed(disk):
             await lifecycle.until_stopped(*tasks)
     finally:
@@ -211,7 +211,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         # Hand over leadership first, so that requests in flight end well, and the others have a leader at once.
-        await asyncio.gather(engine.stop(), *(each.stop(STOP_GRACE_S) for each in frontends.servers))
+        await asyncio.gather(engine.stop(), *(server.stop(STOP_GRACE_S) for server in frontends.servers))
         rescue.save_if_homeless(flags.data_dir(args), service)
 
 

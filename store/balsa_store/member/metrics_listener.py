@@ -44,7 +44,9 @@ async def serve(
                 accept = tls_layer.accepting(server.protocol, context, _HANDSHAKE_TIMEOUT_S)
             listeners.append(await asyncio.get_running_loop().create_server(accept, sock=bind(address)))
         _log.info("serving metrics", urls=args.listen_metrics_urls)
-        await asyncio.gather(housekeeping.sweep_connections(server), *(each.run() for each in reloaders))
+        await asyncio.gather(
+            housekeeping.sweep_connections(server), *(reloader.run() for reloader in reloaders)
+        )
     except CertsError as error:
         raise FatalError(str(error)) from error
     finally:

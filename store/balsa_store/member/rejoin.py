@@ -121,15 +121,15 @@ async def _others(args: argparse.Namespace, tls: ssl.SSLContext) -> list[str]:
         return flags.split(args.join_endpoints)
     members = flags.initial_cluster(args)
     peers = [url for name, urls in members.items() if name != args.name for url in urls]
-    found = await who_is_there(peers, tls)
-    urls = [url for member in found.members if member.name != args.name for url in member.client_urls]
+    answer = await who_is_there(peers, tls)
+    urls = [url for member in answer.members if member.name != args.name for url in member.client_urls]
     if not urls:
         raise OSError("they have not begun themselves")
     return urls
 
 
 async def _at(client: StoreClient, peer_urls: Sequence[str]) -> MemberInfo | None:
-    return next((each for each in await client.members() if set(each.peer_urls) & set(peer_urls)), None)
+    return next((member for member in await client.members() if set(member.peer_urls) & set(peer_urls)), None)
 
 
 async def _check_vacant(there: MemberInfo | None, name: str, tls: ssl.SSLContext) -> None:

@@ -108,7 +108,7 @@ def read_together(records: Sequence[KeptRecord]) -> list[Record]:
         for block_id, count in Counter(map(id, blocks)).items()
         if count > 1
     }
-    found = []
+    plain_records = []
     for record in records:
         if type(record) is ColdRecord and (content := contents.get(id(block := record.block))):
             row = _unpack_row(block.rows, record.number * _ROW_BYTES)
@@ -117,10 +117,10 @@ def read_together(records: Sequence[KeptRecord]) -> list[Record]:
             if crc32(value, seed) == checksum:  # Otherwise `plain` reads it again, and reports the damage.
                 if size_bytes < value_bytes and block.decompress is not None:
                     value = block.decompress(value)
-                found.append(Record(record.key, value, created, modified, record.version, lease))
+                plain_records.append(Record(record.key, value, created, modified, record.version, lease))
                 continue
-        found.append(record.plain())
-    return found
+        plain_records.append(record.plain())
+    return plain_records
 
 
 def _read_if_worthwhile(block: _Block, wanted_values: int) -> bytes:
@@ -203,34 +203,45 @@ class ColdValues:
         kept: list[KeptRecord] = []
         for start in range(0, len(records), _BLOCK_RECORDS):
             part = records[start : start + _BLOCK_RECORDS]
-            plain = [each for each in part if type(each) is Record and len(each.value) >= SMALL_VALUE_BYTES]
+            plain = [
+                record for record in part if type(record) is Record and len(record.value) >= SMALL_VALUE_BYTES
+            ]
             if len(plain) == len(part):
                 kept += self._kept_as_block(plain, checksums[start : start + _BLOCK_RECORDS], store_bytes)
             else:
-                kept += [self.kept(each, store_bytes) for each in part]
+                kept += [self.kept(record, store_bytes) for record in part]
         return kept
 
     def _kept_as_block(
         self, records: list[Record], checksums: Sequence[Checksum], store_bytes: int
     ) -> Sequence[KeptRecord]:
-        values = [each.value for each in records]
+        values = [record.value for record in records]
         sizes = list(map(len, values))
         if self._room_bytes <= 0:
             self._begin_file(store_bytes)
-        self._room_bytes -= sum(sizes) + sum([len(each.key) + _OVERHEAD_BYTES for each in records])
+        self._room_bytes -= sum(sizes) + sum([len(record.key) + _OVERHEAD_BYTES for record in records])
         if self._block is None:
             return records
-        checksums = checksums or [(0, crc32(each)) for each in values]
+        checksums = checksums or [(0, crc32(value)) for value in values]
         rows = [
             _pack_row(
-                each.mod_revision, each.create_revision, each.lease, size, end - size, size, seed, checksum
+                record.mod_revision,
+                record.create_revision,
+                record.lease,
+                size,
+                end - size,
+                size,
+                seed,
+                checksum,
             )
-            for each, size, end, (seed, checksum) in zip(
+            for record, size, end, (seed, checksum) in zip(
                 records, sizes, accumulate(sizes), checksums, strict=True
             )
         ]
         self._write(block := _Block(self._block.file, bytearray().join(rows), values))
-        return [ColdRecord(each.key, each.version, block, number) for number, each in enumerate(records)]
+        return [
+            ColdRecord(record.key, record.version, block, number) for number, record in enumerate(records)
+        ]
 
     def _block_for(self, decompress: Callable[[bytes], bytes]) -> _Block | None:
         """Return the block of values to which one compressed for `decompress` can be added. A block has one

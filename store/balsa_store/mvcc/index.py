@@ -181,7 +181,7 @@ class KeyIndex:
 
     def insert_deletions(self, deletions: Sequence[KeptRecord]) -> None:
         """Add the deletions of all live keys of some range, which come in the order of the keys."""
-        keys = [each.key for each in deletions]
+        keys = [deletion.key for deletion in deletions]
         for key, deletion in zip(keys, deletions, strict=True):
             shard = self._shards[hash(key) >> _SHIFT & _MASK]
             if not isinstance(entry := shard[key], _History):
@@ -269,12 +269,12 @@ def record_size_bytes(record: KeptRecord) -> int:
 
 
 def _irange(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterable[bytes]:
-    found: Iterable[bytes] = ()
+    in_range: Iterable[bytes] = ()
     if end == TO_THE_END:
-        found = keys.irange(key)
+        in_range = keys.irange(key)
     elif end > key:
-        found = keys.irange(key, end, inclusive=(True, False))
-    return found
+        in_range = keys.irange(key, end, inclusive=(True, False))
+    return in_range
 
 
 def _bound(end: bytes) -> bytes | None:
@@ -283,4 +283,4 @@ def _bound(end: bytes) -> bytes | None:
 
 def _newest(entries: list[_Entry]) -> list[KeptRecord]:
     # `isinstance` would narrow the type, but is slow to say no.
-    return [each.records[-1] if type(each) is _History else each for each in entries]  # type: ignore[misc]
+    return [entry.records[-1] if type(entry) is _History else entry for entry in entries]  # type: ignore[misc]

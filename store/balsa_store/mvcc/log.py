@@ -62,11 +62,12 @@ class RevisionLog:
         next.
         """
         checksums, last, pack = [], self.last_hash, _numbers.pack
-        for each in records:
+        for record in records:
             seed = crc32(
-                pack(each.mod_revision, each.create_revision, each.version, each.lease) + each.key, last
+                pack(record.mod_revision, record.create_revision, record.version, record.lease) + record.key,
+                last,
             )
-            checksums.append((seed, last := crc32(each.value, seed)))
+            checksums.append((seed, last := crc32(record.value, seed)))
         return checksums
 
     def extend(self, records: Sequence[KeptRecord], checksums: Sequence[Checksum]) -> None:

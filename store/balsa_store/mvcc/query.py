@@ -81,20 +81,20 @@ def reading_range(
     if request.count_only:
         return RangeResponse(now, [], count=(yield from _count_in_steps(index, log, key, end, revision)))
     sought = None if request.limit <= 0 or _needs_all(request) else min(request.limit + 1, maxsize)
-    found: list[KeptRecord] = []
+    selected: list[KeptRecord] = []
     for records, goes_on in walk(index, log, key, end, revision, sought):
-        found += records if sought is None else islice(records, sought - len(found))
-        if len(found) == sought:
+        selected += records if sought is None else islice(records, sought - len(selected))
+        if len(selected) == sought:
             break
         if goes_on:
             yield
-    count = len(found)
+    count = len(selected)
     if count == sought:
         count = yield from _count_in_steps(index, log, key, end, revision)
     if _needs_all(request) or request.sort_target != "KEY":
-        found = yield from _selecting(request, found)
-    more = 0 < request.limit < len(found)
-    kvs = found[: request.limit] if more else found
+        selected = yield from _selecting(request, selected)
+    more = 0 < request.limit < len(selected)
+    kvs = selected[: request.limit] if more else selected
     show = _without_values if request.keys_only else plain
     if len(kvs) <= slices.SLICE_KEYS:
         return RangeResponse(now, show(kvs), more, count)

@@ -135,10 +135,10 @@ def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
     start = size = 0
     for position, record in enumerate(records):
         if size and size + record.value_bytes > CHUNK_BYTES:
-            yield [each.plain() for each in records[start:position]]
+            yield [record.plain() for record in records[start:position]]
             start, size = position, 0
         size += record_size_bytes(record)
-    yield [each.plain() for each in records[start:]]
+    yield [record.plain() for record in records[start:]]
 
 
 T = TypeVar("T")
@@ -215,7 +215,7 @@ def _decode_next_chunk(chunks: Iterator[bytes]) -> Chunk:
 def _replay(store: MvccStore, records: Sequence[Record]) -> None:
     """Add a snapshot's changes to the revision log and the key index, in bulk: this is most of a start's time."""
     newest = store.revision
-    if beyond := [each.mod_revision for each in records if not 0 < each.mod_revision <= newest]:
+    if beyond := [record.mod_revision for record in records if not 0 < record.mod_revision <= newest]:
         raise Damaged(f"the snapshot has a change at revision {beyond[0]}, beyond its own")
     try:
         checksums = store.log.checksums(records)
@@ -239,7 +239,10 @@ def _replay(store: MvccStore, records: Sequence[Record]) -> None:
 
 def _size_bytes(records: Sequence[Record]) -> int:
     """Return the bytes that these records count against the quota, as `record_size_bytes` does but faster."""
-    return sum([len(each.key) + len(each.value) for each in records]) + len(records) * RECORD_OVERHEAD_BYTES
+    return (
+        sum([len(record.key) + len(record.value) for record in records])
+        + len(records) * RECORD_OVERHEAD_BYTES
+    )
 
 
 def _check_end(store: MvccStore, end: Chunk, count: int) -> None:

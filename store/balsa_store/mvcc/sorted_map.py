@@ -95,12 +95,12 @@ class SortedMap(Generic[_V]):
             yield leaf, start if leaf == first else 0, stop if leaf == last else len(self._keys[leaf])
 
     def _first(self, leaves: list[list[_T]], key: bytes, end: bytes | None, limit: int) -> list[_T]:
-        found: list[_T] = []
+        items: list[_T] = []
         for leaf, start, stop in self._spans(key, end):
-            found += leaves[leaf][start : min(stop, start + limit - len(found))]
-            if len(found) == limit:
+            items += leaves[leaf][start : min(stop, start + limit - len(items))]
+            if len(items) == limit:
                 break
-        return found
+        return items
 
     def _split(self, leaf: int) -> None:
         keys, values = self._keys[leaf], self._values[leaf]

@@ -205,7 +205,7 @@ class MvccStore:
 
     def history(self, start_revision: int, limit: int) -> list[Record]:
         """Return about `limit` changes from `start_revision` on, never a part of a revision. Raises Compacted."""
-        return [each.plain() for each in self.kept_history(start_revision, limit)]
+        return [record.plain() for record in self.kept_history(start_revision, limit)]
 
     def kept_history(self, start_revision: int, limit: int, key: bytes | None = None) -> list[KeptRecord]:
         """Return about `limit` changes from `start_revision` on, in their stored form, which may be
@@ -247,7 +247,7 @@ class MvccStore:
         more than double the time of a start.
         """
         compressed, size_bytes = self.compression.kept, self.size_bytes
-        held = records if self.cold.has_file else [compressed(each, size_bytes) for each in records]
+        held = records if self.cold.has_file else [compressed(record, size_bytes) for record in records]
         return self.cold.all_kept(held, checksums, size_bytes)
 
     def release_some(self, limit: int) -> bool:
@@ -414,9 +414,9 @@ class MvccStore:
     def _delete_run(self, keys: list[bytes], revision: int) -> list[KeptRecord]:
         """Delete all live keys of some range together, and return their last records."""
         previous = self.index.all_current(keys)
-        for each in previous:
-            if lease := each.lease:
-                self.leases.detach(lease, each.key)
+        for record in previous:
+            if lease := record.lease:
+                self.leases.detach(lease, record.key)
         deletions = [Record(key, b"", 0, revision, 0) for key in keys]
         self.index.insert_deletions(deletions)
         self.log.extend(deletions, self.log.checksums(deletions))

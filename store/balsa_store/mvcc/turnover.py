@@ -19,8 +19,8 @@ class Turnover(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def of(cls, changes: Sequence[KeptRecord]) -> Turnover:
-        created = sorted([each.key for each in changes if each.version == 1])
-        deleted = sorted([each.key for each in changes if not each.version])
+        created = sorted([change.key for change in changes if change.version == 1])
+        deleted = sorted([change.key for change in changes if not change.version])
         return cls(tuple(created), tuple(deleted))
 
     def growth(self, key: bytes, end: bytes) -> int:

@@ -215,8 +215,8 @@ def _holds(index: KeyIndex, compare: Compare) -> bool:
     If the range has no key, all numbers count as 0, and a compare of values fails.
     """
     if not compare.range_end:
-        found = index.current(compare.key)
-        return (found is not None or compare.target != "VALUE") and _compare_holds(compare, found)
+        current = index.current(compare.key)
+        return (current is not None or compare.target != "VALUE") and _compare_holds(compare, current)
     records = [
         record
         for key in index.live_keys(compare.key, compare.range_end)
@@ -228,8 +228,8 @@ def _holds(index: KeyIndex, compare: Compare) -> bool:
 
 
 def _compare_holds(compare: Compare, record: KeptRecord | None) -> bool:
-    found, wanted = _compared_values(compare, record)
-    return bool(_RELATIONS[compare.result](found, wanted))
+    actual, wanted = _compared_values(compare, record)
+    return bool(_RELATIONS[compare.result](actual, wanted))
 
 
 def _compared_values(compare: Compare, record: KeptRecord | None) -> tuple[Any, Any]:

@@ -31,9 +31,9 @@ class Field:
 
 
 def _reader(hint: Any, is_repeated: bool) -> tuple[int, Reader]:
-    options = [each for each in get_args(hint) if each is not type(None)]
+    options = [option for option in get_args(hint) if option is not type(None)]
     if get_origin(hint) is Annotated:
-        unsigned = any(isinstance(each, msgspec.Meta) and each.ge == 0 for each in options)
+        unsigned = any(isinstance(option, msgspec.Meta) and option.ge == 0 for option in options)
         return (VARINT, _as_it_is) if unsigned else (VARINT, _signed)
     if get_origin(hint) is Literal:
         return VARINT, _enumeration(options, is_repeated)
@@ -85,7 +85,7 @@ _numbers: dict[type[msgspec.Struct], Mapping[str, int]] = {}
 
 def declare(kind: type[msgspec.Struct], numbers: str) -> None:
     """Register a struct's field numbers, given as "name:number …". The types come from the struct's annotations."""
-    _numbers[kind] = {name: int(number) for name, number in (each.split(":") for each in numbers.split())}
+    _numbers[kind] = {name: int(number) for name, number in (pair.split(":") for pair in numbers.split())}
 
 
 def _table(kind: type[msgspec.Struct]) -> dict[int, Field]:
@@ -158,7 +158,7 @@ def _store(values: dict[str, Any], field: Field, wire: int, value: Any, depth: i
     if wire != field.wire:
         if not (field.repeated and wire == BYTES and field.wire == VARINT):
             raise Malformed(f"field {field.name} has the wrong type")
-        values.setdefault(field.name, []).extend(field.read(each, depth) for each in packed(value))
+        values.setdefault(field.name, []).extend(field.read(number, depth) for number in packed(value))
     elif field.repeated:
         values.setdefault(field.name, []).append(field.read(value, depth))
     else:

@@ -37,22 +37,22 @@ def key_values(records: Iterable[Record]) -> list[bytes]:
     encoded, join, varints = [], b"".join, VARINTS
     key_bytes = value_bytes = version = -1
     head = tail = b""
-    for each in records:
-        key, value, at = each.key, each.value, each.mod_revision
+    for record in records:
+        key, value, at = record.key, record.value, record.mod_revision
         if len(key) != key_bytes:
             head = b"\x0a" + varints[key_bytes := len(key)]
         created = modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
-        if len(value) != value_bytes or each.version != version:
-            value_bytes, version = len(value), each.version
+        if len(value) != value_bytes or record.version != version:
+            value_bytes, version = len(value), record.version
             tail = (b" " + varints[version] if version else b"") + (
                 b"*" + varints[value_bytes] if value else b""
             )
         if version:
-            if each.create_revision != at:
-                at = each.create_revision
+            if record.create_revision != at:
+                at = record.create_revision
                 created = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
             body = join((head, key, b"\x10", created, b"\x18", modified, tail, value))
         else:
             body = join((head, key, b"\x18", modified, tail, value))
-        encoded.append(body + b"0" + varints[each.lease] if each.lease else body)
+        encoded.append(body + b"0" + varints[record.lease] if record.lease else body)
     return encoded

@@ -381,10 +381,10 @@ class RaftNode:
         deadline = self._clock() + DRAIN_S
         replica = self._replica
         if replica.core.is_leader:
-            heirs = [each for each in replica.membership.voters if each in replica.core.peers]
-            reachable = [each for each in heirs if replica.is_connected(each)]
+            heirs = [voter for voter in replica.membership.voters if voter in replica.core.peers]
+            reachable = [voter for voter in heirs if replica.is_connected(voter)]
             if reachable:
-                best = max(reachable, key=lambda each: (replica.core.match(each), each))
+                best = max(reachable, key=lambda voter: (replica.core.match(voter), voter))
                 try:
                     await self.transfer_leadership(best)
                 except RaftError as error:

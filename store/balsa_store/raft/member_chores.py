@@ -57,7 +57,7 @@ class MemberChores:
 
     def start(self) -> None:
         chores = (self._publish(), self._warn_of_missing_members(), self._remind_of_loss())
-        self._tasks = [asyncio.ensure_future(each) for each in chores]
+        self._tasks = [asyncio.ensure_future(chore) for chore in chores]
 
     async def stop(self) -> None:
         self._is_stopped = True
@@ -83,8 +83,8 @@ class MemberChores:
             return
         await asyncio.sleep(timeout_s)  # a peer that has just started may find the addition in its own log
         with suppress(OSError, RaftError):
-            found = await who_is_there(peer.peer_urls, tls)
-            known = {member.id for member in found.members}
+            answer = await who_is_there(peer.peer_urls, tls)
+            known = {member.id for member in answer.members}
             if self._storage.member_id in known or replica.leadership.transferring:
                 return
             heirs = [

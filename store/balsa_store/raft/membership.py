@@ -34,7 +34,7 @@ def member_id(peer_urls: Sequence[str], cluster_token: str) -> int:
 
 def cluster_id(member_ids: Iterable[int]) -> int:
     """Compute a cluster's permanent id from the ids of its first members, as etcd's `genID` does."""
-    joined = b"".join(each.to_bytes(_ID_BYTES, "big") for each in sorted(member_ids))
+    joined = b"".join(member_id.to_bytes(_ID_BYTES, "big") for member_id in sorted(member_ids))
     return int.from_bytes(hashlib.sha1(joined, usedforsecurity=False).digest()[:_ID_BYTES], "big")
 
 
@@ -75,9 +75,9 @@ class Membership:
         members = [
             Member(member_id(urls, cluster_token), name, tuple(urls), ()) for name, urls in peer_urls.items()
         ]
-        if len({each.id for each in members}) != len(members):
+        if len({member.id for member in members}) != len(members):
             raise ValueError("two members of the initial cluster have the same peer URLs")
-        return cls({each.id: each for each in members})
+        return cls({member.id: member for member in members})
 
     @property
     def cluster_id(self) -> int:
@@ -88,7 +88,9 @@ class Membership:
     def voters(self) -> frozenset[int]:
         """Return the ids of the members that count towards a quorum: those that have started and are not
         learners."""
-        return frozenset(each.id for each in self.members.values() if each.started and not each.is_learner)
+        return frozenset(
+            member.id for member in self.members.values() if member.started and not member.is_learner
+        )
 
     @property
     def learners(self) -> frozenset[int]:
@@ -96,10 +98,10 @@ class Membership:
         return frozenset(self.members) - self.voters
 
     def by_name(self, name: str) -> Member | None:
-        return next((each for each in self.members.values() if each.name == name), None)
+        return next((member for member in self.members.values() if member.name == name), None)
 
     def sorted(self) -> tuple[Member, ...]:
-        return tuple(sorted(self.members.values(), key=lambda each: each.id))
+        return tuple(sorted(self.members.values(), key=lambda member: member.id))
 
     def check(self, change: Change) -> None:
         """Raise MembershipError if the change cannot be applied to this membership."""
@@ -155,12 +157,12 @@ class Membership:
         return Membership(members)
 
     def pack(self) -> list[tuple[Any, ...]]:
-        return [_pack_member(each) for each in self.sorted()]
+        return [_pack_member(member) for member in self.sorted()]
 
     @classmethod
     def unpack(cls, data: Iterable[Sequence[Any]]) -> Membership:
-        members = [_unpack_member(each) for each in data]
-        return cls({each.id: each for each in members})
+        members = [_unpack_member(packed) for packed in data]
+        return cls({member.id: member for member in members})
 
     def _check_addition(self, member: Member) -> None:
         if member.id in self.members:
@@ -172,7 +174,7 @@ class Membership:
 
     def _url_owner(self, member: Member) -> int | None:
         urls = set(member.peer_urls)
-        return next((each.id for each in self.members.values() if urls & set(each.peer_urls)), None)
+        return next((member.id for member in self.members.values() if urls & set(member.peer_urls)), None)
 
 
 def _pack_member(member: Member) -> tuple[Any, ...]:

@@ -87,22 +87,22 @@ def _salvaged(disk: Disk, directory: Path, damage: Corrupted) -> Remains | None:
     enough, as when they do not say where the log ends.
     """
     try:
-        found = salvage.read(disk, directory / "wal")
+        salvaged = salvage.read(disk, directory / "wal")
     except Corrupted:
         return None
-    assert found.promises is not None
-    assert found.end is not None
-    cluster, member, name, members = msgpack.unpackb(found.metadata)
+    assert salvaged.promises is not None
+    assert salvaged.end is not None
+    cluster, member, name, members = msgpack.unpackb(salvaged.metadata)
     snapshots = StoppedSnapshots(disk, directory / "snap", past_damage=True)
     path, meta = snapshots.newest_intact() or (
         None,
         SnapshotMeta(FIRST[1], FIRST[2], Membership.unpack(members)),
     )
-    entries = [(b"", meta.index, meta.term), *found.pool.longest((meta.term, meta.index), found.end)]
+    entries = [(b"", meta.index, meta.term), *salvaged.pool.longest((meta.term, meta.index), salvaged.end)]
     if path is None and len(entries) == 1:
         return None
-    state = WalState(found.metadata, *found.promises, min(found.commit, entries[-1][1]), entries)
-    lost = damage if (entries[-1][2], entries[-1][1]) < max(found.end, found.floor) else None
+    state = WalState(salvaged.metadata, *salvaged.promises, min(salvaged.commit, entries[-1][1]), entries)
+    lost = damage if (entries[-1][2], entries[-1][1]) < max(salvaged.end, salvaged.floor) else None
     index = meta.index if path else 0
     return Remains(
         cluster, member, name, meta.membership, state, snapshots, path, index, lost, None, meta.term
@@ -116,21 +116,21 @@ def _read(disk: Disk, directory: Path, up_to_damage: bool) -> Remains:
         membership = Membership.unpack(members)
     else:
         cluster, member, name, membership = 0, 0, "", Membership({})
-    found = StoppedSnapshots(disk, directory / "snap")
-    if (newest := found.latest()) is None:
+    snapshots = StoppedSnapshots(disk, directory / "snap")
+    if (newest := snapshots.latest()) is None:
         if not state.metadata:
             raise damage or Corrupted(directory, 0, "there is neither a log nor a snapshot")
         if state.entries[0][1] > 1:
             raise Corrupted(
                 directory / "snap", 0, "there is no snapshot, and the beginning of the log is missing"
             )
-        return Remains(cluster, member, name, membership, state, found, None, 0, damage, tail)
+        return Remains(cluster, member, name, membership, state, snapshots, None, 0, damage, tail)
     if not state.metadata and identity.NAME in disk.list(directory):
         # Only a restored directory has no log, and it gets its identity after its log.
         damage = damage or Corrupted(directory / "wal", 0, "the log is missing")
-    meta = found.read_meta(newest)
+    meta = snapshots.read_meta(newest)
     return Remains(
-        cluster, member, name, meta.membership, state, found, newest, meta.index, damage, tail, meta.term
+        cluster, member, name, meta.membership, state, snapshots, newest, meta.index, damage, tail, meta.term
     )
 
 
@@ -151,34 +151,34 @@ def _read_log(
         try:
             if number - 1 in missing:
                 raise Corrupted(directory / f"{number - 1:016x}{SUFFIX}", 0, "the segment is missing")
-            found = _scan_segment(path, disk.read(path), number, last_batch, number == numbers[-1])
+            scanned = _scan_segment(path, disk.read(path), number, last_batch, number == numbers[-1])
         except Corrupted as error:
             if not up_to_damage:
                 raise
             if error.path != path or error.offset <= HEADER_BYTES:
                 return state, error, None
             damage = error
-            found = scan(path, disk.read(path)[: error.offset], last_batch)
-        if found.records:
-            replay(path, found.records, state)
-        last_batch = found.last_batch
+            scanned = scan(path, disk.read(path)[: error.offset], last_batch)
+        if scanned.records:
+            replay(path, scanned.records, state)
+        last_batch = scanned.last_batch
         if damage is not None:
             return state, damage, None
     if not state.entries:
         return state, None, None
-    damage = _damage_at_end(disk, path, found, state)
+    damage = _damage_at_end(disk, path, scanned, state)
     if damage is not None and not up_to_damage:
         raise damage
-    return state, damage, Tail(path, found.end, found.tail_bytes) if found.torn else None
+    return state, damage, Tail(path, scanned.end, scanned.tail_bytes) if scanned.torn else None
 
 
-def _damage_at_end(disk: Disk, path: Path, found: Scan, state: WalState) -> Corrupted | None:
+def _damage_at_end(disk: Disk, path: Path, scanned: Scan, state: WalState) -> Corrupted | None:
     """Return a Corrupted error if the WAL's end lacks records that were synced, even if they were lost before an
     earlier start. Otherwise return None.
     """
     mark = watermark.read(disk, path.parent)
     try:
-        lost = watermark.check_end(path, found, mark, disk.boot_id())
+        lost = watermark.check_end(path, scanned, mark, disk.boot_id())
     except Corrupted as error:
         return error
     _, index, term = state.entries[-1]
@@ -187,12 +187,12 @@ def _damage_at_end(disk: Disk, path: Path, found: Scan, state: WalState) -> Corr
         return None
     why = f"the log was synced up to entry {floor[1]}, but only the records up to entry {index} are whole"
     cure = "when it starts, the member gets the rest from a leader that has it"
-    return Corrupted(path, found.end, f"{why}, followed by a tail of {found.tail_bytes} bytes; {cure}")
+    return Corrupted(path, scanned.end, f"{why}, followed by a tail of {scanned.tail_bytes} bytes; {cure}")
 
 
 def _scan_segment(path: Path, data: bytes, number: int, last_batch: int, is_last: bool) -> Scan:
     check_header(path, data, number)
-    found = scan(path, data, last_batch)
-    if found.torn and not is_last:
-        raise Corrupted(path, found.end, "the segment ends in a torn record, and a later one follows")
-    return found
+    scanned = scan(path, data, last_batch)
+    if scanned.torn and not is_last:
+        raise Corrupted(path, scanned.end, "the segment ends in a torn record, and a later one follows")
+    return scanned

@@ -100,10 +100,10 @@ class Concurrency:
         await self._while_held(leader, _deletion(leader.key))
 
     async def leader(self, name: bytes) -> Record:
-        found = await self._oldest(name + b"/")
-        if not found.kvs:
+        oldest = await self._oldest(name + b"/")
+        if not oldest.kvs:
             raise NoElectionLeader("election: no leader")
-        return found.kvs[0]
+        return oldest.kvs[0]
 
     async def observe(self, name: bytes, wants_leader: bool = False) -> AsyncGenerator[Record, None]:
         """Yield an election's current leader key, then each new leader and each value that it proclaims."""
@@ -111,12 +111,12 @@ class Concurrency:
             await require_leader_after_election(self._service)
         prefix, last = name + b"/", None
         while True:
-            found = await self._oldest(prefix)
-            leader = found.kvs[0] if found.kvs else None
+            oldest = await self._oldest(prefix)
+            leader = oldest.kvs[0] if oldest.kvs else None
             if leader is not None and leader != last:
                 yield (last := leader)
             spec = Spec(prefix, _end(prefix))
-            with closing(Changes(self._service, spec, found.revision + 1, wants_leader)) as changes:
+            with closing(Changes(self._service, spec, oldest.revision + 1, wants_leader)) as changes:
                 while (record := await changes.next()) is not None:
                     if leader is not None and record.key != leader.key:
                         continue
@@ -189,8 +189,8 @@ class Concurrency:
         return await self._service.range(request)
 
     async def _is_held(self, key: bytes, revision: int) -> bool:
-        found = (await self._service.range(RangeRequest(key))).kvs
-        return bool(found) and found[0].create_revision == revision
+        kvs = (await self._service.range(RangeRequest(key))).kvs
+        return bool(kvs) and kvs[0].create_revision == revision
 
     async def _while_held(self, leader: LeaderKey, op: RequestOp) -> bool:
         held = Compare("EQUAL", "CREATE", leader.key, create_revision=leader.rev)
@@ -243,7 +243,7 @@ class Changes:
             self._happened.clear()
             for response in self._stream.take():
                 if response.batch is not None:
-                    self._records.extend(each.record for each in response.batch.events)
+                    self._records.extend(event.record for event in response.batch.events)
             if self._records:
                 break
             if not self._stream.watchers:

@@ -51,10 +51,10 @@ class Verdict:
 
 def evaluate(hashes: Mapping[int, int], voters: Collection[int]) -> Verdict:
     """Find the members whose hash of their keys differs from the voters' majority, or that there is no majority."""
-    votes = Counter(hashes[each] for each in voters if each in hashes)
+    votes = Counter(hashes[voter] for voter in voters if voter in hashes)
     for agreed, count in votes.items():
         if count > len(voters) // 2:
-            return Verdict(frozenset(member for member, each in hashes.items() if each != agreed))
+            return Verdict(frozenset(member for member, checksum in hashes.items() if checksum != agreed))
     return Verdict(is_split=votes.total() == len(voters))
 
 
@@ -117,12 +117,14 @@ class HashCheck:
     async def _hashes(self, revision: int) -> tuple[dict[int, int], list[int]]:
         """Return the hash of each member that gives one, and the voters."""
         members = self._service.engine.status().members
-        answers = await asyncio.gather(*(self._hash_of(each, revision) for each in members))
-        found = list(zip(members, answers, strict=True))
-        shown = (f"{each.name}:{'none' if answer is None else f'{answer:08x}'}" for each, answer in found)
+        answers = await asyncio.gather(*(self._hash_of(member, revision) for member in members))
+        by_member = list(zip(members, answers, strict=True))
+        shown = (
+            f"{member.name}:{'none' if answer is None else f'{answer:08x}'}" for member, answer in by_member
+        )
         _log.info("compared hashes", revision=revision, hashes=",".join(shown))
-        hashes = {each.id: answer for each, answer in found if answer is not None}
-        return hashes, [each.id for each in members if not each.is_learner]
+        hashes = {member.id: answer for member, answer in by_member if answer is not None}
+        return hashes, [member.id for member in members if not member.is_learner]
 
     def _hash_of(self, member: Member, revision: int, is_suspected: bool = False) -> Awaitable[int | None]:
         if member.id == self._service.engine.status().member_id:
@@ -136,11 +138,11 @@ class HashCheck:
             _log.warning("cannot raise the CORRUPT alarm before the next comparison", why=error)
 
 
-async def is_only_in_memory(found: Differs, data_dir: Path) -> bool:
+async def is_only_in_memory(difference: Differs, data_dir: Path) -> bool:
     """Tell whether a stopped member's files have the majority's keys, so that they hold no write which the others
     lack. Raises OSError."""
     with suppress(Compacted, Damaged, StorageError):
-        return await _hash(recovery.load(data_dir)[0], found.revision) == found.agreed_hash
+        return await _hash(recovery.load(data_dir)[0], difference.revision) == difference.agreed_hash
     return False
 
 

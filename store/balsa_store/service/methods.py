@@ -39,8 +39,8 @@ async def _members(service: StoreService, request: m.MemberListRequest) -> m.Mem
     members = await service.cluster.list_members(request.linearizable)
     await service.auth.admit(service.auth.require_user)
     listed = (
-        replace(each, client_urls=tuple(map(service.client_url, each.client_urls)))
-        for each in members.members
+        replace(member, client_urls=tuple(map(service.client_url, member.client_urls)))
+        for member in members.members
     )
     return m.MembersResponse(tuple(listed))
 

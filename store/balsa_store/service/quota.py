@@ -39,8 +39,8 @@ def cost_bytes(command: c.Command) -> int:
 
 def _of_branch(operations: list[RequestOp]) -> int:
     size_bytes = 0
-    for each in operations:
-        if (write := each.request_put or each.request_txn) is not None:
+    for operation in operations:
+        if (write := operation.request_put or operation.request_txn) is not None:
             size_bytes += cost_bytes(write)
     return size_bytes
 

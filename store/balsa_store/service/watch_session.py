@@ -99,7 +99,9 @@ class WatchSession(ABC):
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
                 if messages := list(islice(iter(self.take, None), room)):
                     specs = [
-                        _spec(create) for each in messages if (create := each.create_request) is not None
+                        _spec(create)
+                        for message in messages
+                        if (create := message.create_request) is not None
                     ]
                     is_current = not specs or await self._admission.catch_up(specs)
                     for message in messages:
@@ -150,7 +152,7 @@ class WatchSession(ABC):
             events = batch.events[start : start + slices.SLICE_KEYS]
             done.append([*map(separator.join, fragments(encode(events, batch.prev_kv)))])
             yield
-        pieces = [piece for each in done for piece in each]
+        pieces = [piece for slice_pieces in done for piece in slice_pieces]
         return fragments(pieces) if response.may_fragment else [pieces]
 
     def _on_message(self, message: m.WatchRequest, is_current: bool) -> None:

@@ -70,7 +70,7 @@ class SessionTable:
 
     def idle(self, since: int) -> list[int]:
         """Return the IDs of the client sessions that were last used at or before the logical time `since`."""
-        return [each.id for each in self._sessions.values() if each.used_at <= since]
+        return [session.id for session in self._sessions.values() if session.used_at <= since]
 
     def expire(self, since: int) -> None:
         for id in self.idle(since):
@@ -91,7 +91,7 @@ class SessionTable:
         session.floor = floor
 
     def _evict(self) -> None:
-        self._close(min(self._sessions.values(), key=lambda each: each.used_at).id)
+        self._close(min(self._sessions.values(), key=lambda session: session.used_at).id)
 
     def _close(self, id: int) -> None:
         self.size_bytes -= _size_bytes(self._sessions.pop(id).results.values())

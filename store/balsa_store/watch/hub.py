@@ -337,7 +337,9 @@ class WatchHub:
         if not stream.progress_wanted or stream.unsynced or stream.paused:
             return
         stream.progress_wanted = False
-        have_begun = all(each.next_revision <= self._store.revision + 1 for each in stream.watchers.values())
+        have_begun = all(
+            watcher.next_revision <= self._store.revision + 1 for watcher in stream.watchers.values()
+        )
         if stream.watchers and have_begun:
             stream.put(WatchResponse(BROADCAST_ID, self._store.revision))
 

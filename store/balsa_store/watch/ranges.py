@@ -35,11 +35,11 @@ class RangeIndex:
 
     def candidates(self, key: bytes) -> list[Spec]:
         """Return every range that holds the key, and perhaps some near it that do not."""
-        found: list[Spec] = []
+        candidates: list[Spec] = []
         for length in self._lengths:
             if length <= len(key) and (specs := self._by_prefix.get(key[:length])):
-                found += specs
-        return found
+                candidates += specs
+        return candidates
 
 
 def _shared_prefix(spec: Spec) -> bytes:

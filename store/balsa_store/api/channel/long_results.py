@@ -24,16 +24,16 @@ def as_msgpack(response: Answer, is_nested: bool = False) -> Steps[list[bytes]]:
     match response:
         case RangeResponse():
             kvs = yield from in_pieces(_key_values, response.kvs)
-            found = t.RangeResponse(response.revision, [], response.more, response.count)
-            return _with_list(found, "kvs", len(response.kvs), kvs)
+            page = t.RangeResponse(response.revision, [], response.more, response.count)
+            return _with_list(page, "kvs", len(response.kvs), kvs)
         case DeleteRangeResponse():
             previous = yield from in_pieces(_key_values, response.prev_kvs)
             deleted = t.DeleteRangeResponse(response.revision, response.deleted)
             return _with_list(deleted, "prev_kvs", len(response.prev_kvs), previous)
         case TxnResponse():
             results = []
-            for each in response.responses:
-                results += yield from as_msgpack(each, is_nested=True)
+            for nested in response.responses:
+                results += yield from as_msgpack(nested, is_nested=True)
             txn = t.TxnResponse(0 if is_nested else response.revision, response.succeeded, [])
             return _with_list(txn, "responses", len(response.responses), results)
         case PutResponse():
@@ -41,7 +41,7 @@ def as_msgpack(response: Answer, is_nested: bool = False) -> Steps[list[bytes]]:
 
 
 def _key_values(records: Sequence[Record]) -> bytes:
-    return b"".join([channel_codec.encode(t.KeyValue(*astuple(each))) for each in records])
+    return b"".join([channel_codec.encode(t.KeyValue(*astuple(record))) for record in records])
 
 
 def _with_list(answer: t.Response, field: str, count: int, items: list[bytes]) -> list[bytes]:

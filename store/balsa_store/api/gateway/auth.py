@@ -94,7 +94,7 @@ def _fields(names: str, response: Any) -> dict[str, Any]:
         case NamesResponse():
             return {names: response.names}
         case PermissionsResponse():
-            return {"perm": [_permission(each) for each in response.permissions]}
+            return {"perm": [_permission(permission) for permission in response.permissions]}
         case AuthStatusResponse():
             return {"enabled": response.enabled, "authRevision": str(response.auth_revision)}
         case bytes():

@@ -120,8 +120,8 @@ def _encode_txn(header: bytes, response: TxnResponse) -> bytes:
     rest = b',"succeeded":true' if response.succeeded else b""
     if response.responses:
         parts = [
-            b'{"%b":%b}' % (OPERATION_NAMES[type(each)], encode_kv(inner_header(each), each))
-            for each in response.responses
+            b'{"%b":%b}' % (OPERATION_NAMES[type(nested)], encode_kv(inner_header(nested), nested))
+            for nested in response.responses
         ]
         rest += b',"responses":[' + b",".join(parts) + b"]"
     return b'{"header":' + header + rest + b"}"
@@ -150,9 +150,9 @@ def encode_long_kv(header: bytes, response: Answer) -> Steps[list[bytes]]:
     if isinstance(response, TxnResponse) and response.responses:
         start = encode_kv(header, TxnResponse(response.revision, response.succeeded, []))[:-1]
         pieces = [start, b',"responses":[']
-        for each in response.responses:
-            inner = yield from encode_long_kv(inner_header(each), each)
-            pieces += [b'{"%b":' % OPERATION_NAMES[type(each)], *inner, b"},"]
+        for nested in response.responses:
+            inner = yield from encode_long_kv(inner_header(nested), nested)
+            pieces += [b'{"%b":' % OPERATION_NAMES[type(nested)], *inner, b"},"]
         return [*pieces[:-1], b"}]}"]
     return [encode_kv(header, response)]
 
@@ -185,7 +185,7 @@ def encode_watch_lines(header: bytes, response: WatchResponse, fragment_bytes: i
     batch = response.batch
     if batch is None or not response.may_fragment or len(encode_batch(batch)) <= fragment_bytes:
         return [encode_watch(header, response)]
-    parts = fragments((encode_event(each, batch.prev_kv) for each in batch.events), fragment_bytes)
+    parts = fragments((encode_event(event, batch.prev_kv) for event in batch.events), fragment_bytes)
     return [watch_line(header, response, part, part is not parts[-1]) for part in parts]
 
 
@@ -198,7 +198,7 @@ def watch_line(header: bytes, response: WatchResponse, events: list[bytes], is_f
 def watch_line_pieces(header: bytes, response: WatchResponse, events: list[bytes]) -> Iterator[bytes]:
     """Yield one JSON line of a watch response in pieces, so that its events are never copied all at once."""
     yield _watch_start(header, response) + b',"events":[' + events[0]
-    yield from (b"," + each for each in events[1:])
+    yield from (b"," + event for event in events[1:])
     yield b"]}}\n"
 
 
@@ -285,7 +285,7 @@ def encode_members(header: bytes, response: MembersResponse) -> bytes:
 
 
 def encode_alarms(header: bytes, response: AlarmResponse) -> bytes:
-    alarms = [{"memberID": str(each.member_id), "alarm": each.alarm} for each in response.alarms]
+    alarms = [{"memberID": str(alarm.member_id), "alarm": alarm.alarm} for alarm in response.alarms]
     return _document(header, {"alarms": alarms})
 
 

@@ -102,7 +102,7 @@ def _fields(kind: type) -> dict[str, tuple[str, Any]]:
 def _plain(hint: Any) -> Any:
     """Reduce the type `X | None` to `X`, and return any other type as it is."""
     if get_origin(hint) in (Union, UnionType):
-        options = [each for each in get_args(hint) if each is not NoneType]
+        options = [option for option in get_args(hint) if option is not NoneType]
         if len(options) == 1:
             return options[0]
     return hint

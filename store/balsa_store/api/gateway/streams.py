@@ -170,7 +170,7 @@ def _wants_leader(request: HttpRequest) -> bool:
 
 
 def _for_each(encode_one: Callable[[Event, bool], bytes]) -> Callable[[list[Event], bool], list[bytes]]:
-    return lambda events, prev_kv: [encode_one(each, prev_kv) for each in events]
+    return lambda events, prev_kv: [encode_one(event, prev_kv) for event in events]
 
 
 def _encode_once(event: Event, prev_kv: bool) -> bytes:
@@ -232,7 +232,9 @@ class _PackedWatch(JsonWatch):
         if batch is None:
             return packed_watch.frame(response, [])
         if batch.encoded_msgpack is None:
-            batch.encoded_msgpack = [packed_watch.encode_event(each, batch.prev_kv) for each in batch.events]
+            batch.encoded_msgpack = [
+                packed_watch.encode_event(event, batch.prev_kv) for event in batch.events
+            ]
         return packed_watch.frame(response, batch.encoded_msgpack)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:

@@ -26,7 +26,9 @@ def response(header: bytes, answer: Any) -> bytes:
         case NamesResponse():
             return header + b"".join([text_field(2, name) for name in answer.names])
         case PermissionsResponse():
-            return header + b"".join([message_field(2, _permission(each)) for each in answer.permissions])
+            return header + b"".join(
+                [message_field(2, _permission(permission)) for permission in answer.permissions]
+            )
         case AuthStatusResponse():
             return header + number_field(2, answer.enabled) + number_field(3, answer.auth_revision)
         case bytes():  # the key of a lock

@@ -116,8 +116,8 @@ class Call:
     @property
     def timeout_s(self) -> float | None:
         """Return how long the client waits for this call, or None if it has named no valid time."""
-        found = _TIMEOUT.fullmatch(self.head.headers.get(b"grpc-timeout", b""))
-        return int(found[1]) * _UNITS_S[found[2]] if found else None
+        timeout = _TIMEOUT.fullmatch(self.head.headers.get(b"grpc-timeout", b""))
+        return int(timeout[1]) * _UNITS_S[timeout[2]] if timeout else None
 
     @property
     def buffered_bytes(self) -> int:

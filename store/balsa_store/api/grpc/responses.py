@@ -97,10 +97,10 @@ OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResp
 
 def _txn(header: bytes, response: TxnResponse) -> bytes:
     parts, last, part = [], None, b""
-    for each in response.responses:
-        if each != last:  # the responses of plain puts are all equal
-            last = each
-            part = message_field(3, message_field(OPERATIONS[type(each)], kv(inner_header(each), each)))
+    for nested in response.responses:
+        if nested != last:  # the responses of plain puts are all equal
+            last = nested
+            part = message_field(3, message_field(OPERATIONS[type(nested)], kv(inner_header(nested), nested)))
         parts.append(part)
     return header + number_field(2, response.succeeded) + b"".join(parts)
 
@@ -123,9 +123,9 @@ def long_kv(header: bytes, response: Answer) -> Steps[list[bytes]]:
             return [header, number_field(2, response.deleted), *previous]
         case TxnResponse():
             pieces = [header, number_field(2, response.succeeded)]
-            for each in response.responses:
-                inner = yield from long_kv(inner_header(each), each)
-                pieces += _field(3, _field(OPERATIONS[type(each)], inner))
+            for nested in response.responses:
+                inner = yield from long_kv(inner_header(nested), nested)
+                pieces += _field(3, _field(OPERATIONS[type(nested)], inner))
             return pieces
         case PutResponse():
             return [kv(header, response)]
@@ -141,9 +141,9 @@ def _field(number: int, pieces: list[bytes]) -> list[bytes]:
 def events(events: list[Event], prev_kv: bool) -> list[bytes]:
     """Encode each event as field 11 of a watch's response."""
     encoded, varints = [], VARINTS
-    for each, changed in zip(events, key_values([each.record for each in events]), strict=True):
-        head = (b"\x12" if each.record.version else b"\x08\x01\x12") + varints[len(changed)]
-        rest = changed + message_field(3, record(each.prev.plain())) if prev_kv and each.prev else changed
+    for event, changed in zip(events, key_values([event.record for event in events]), strict=True):
+        head = (b"\x12" if event.record.version else b"\x08\x01\x12") + varints[len(changed)]
+        rest = changed + message_field(3, record(event.prev.plain())) if prev_kv and event.prev else changed
         encoded.append(b"".join((b"Z", varints[len(head) + len(rest)], head, rest)))
     return encoded
 
@@ -217,8 +217,8 @@ def member_added(header: bytes, response: MembersResponse) -> bytes:
 def alarms(header: bytes, response: AlarmResponse) -> bytes:
     return header + b"".join(
         [
-            message_field(2, number_field(1, each.member_id) + number_field(2, ALARMS[each.alarm]))
-            for each in response.alarms
+            message_field(2, number_field(1, alarm.member_id) + number_field(2, ALARMS[alarm.alarm]))
+            for alarm in response.alarms
         ]
     )
 

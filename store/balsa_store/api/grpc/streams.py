@@ -32,7 +32,7 @@ async def keep_alive(service: StoreService, call: Call) -> None:
     async with aclosing(renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)) as answers:
         async for results in answers:
             header = encode.header_field(service.header())
-            await call.send_framed(b"".join(framed(encode.lease(header, each)) for each in results))
+            await call.send_framed(b"".join(framed(encode.lease(header, renewal)) for renewal in results))
     call.finish()
 
 

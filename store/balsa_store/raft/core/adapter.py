@@ -211,8 +211,8 @@ class Core:
         if self.role is Role.CANDIDATE:
             self.step_down(self.term)
         before = self._nodes
-        voters = {each: before.get(each) or Peer(each) for each in other_voters}
-        others = {each: before.get(each) or Peer(each) for each in learners}
+        voters = {peer: before.get(peer) or Peer(peer) for peer in other_voters}
+        others = {peer: before.get(peer) or Peer(peer) for peer in learners}
         self._nodes = {**voters, **others}
         for identifier, node in before.items():
             if identifier not in self._nodes:

@@ -86,7 +86,7 @@ class Compaction:
             self._log.appended_bytes,
         )
         if written < _BUSY_LOG_BYTES:
-            held = sum(len(each[0]) for each in self._log.entries)
+            held = sum(len(entry[0]) for entry in self._log.entries)
             is_quiet = written < max(QUIET_LOG_BYTES, held // _HELD_PER_WRITTEN)
             self._shrinks = is_quiet and held > max(2 * QUIET_LOG_BYTES, state_bytes // LOG_PER_SNAPSHOT)
 

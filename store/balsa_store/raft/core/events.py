@@ -61,7 +61,7 @@ class Events:
         is logged at most every `REMIND_S`.
         """
         now = self.clock()
-        same = (each for each in reversed(self.recent) if (each.what, each.details) == (what, details))
+        same = (event for event in reversed(self.recent) if (event.what, event.details) == (what, details))
         event = next(same, None)
         if event is None or now - event.last_at > REPEAT_S:
             self.add(what, **details)

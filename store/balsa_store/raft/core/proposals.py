@@ -95,7 +95,9 @@ class Proposals:
         """Queue the proposals that were sent in `term` to be resent, because the connection to the leader is new
         and they may be lost. The leader detects duplicates by their numbers.
         """
-        self._to_resend = deque(number for number, each in self._sent.items() if each.sent_term == term)
+        self._to_resend = deque(
+            number for number, proposal in self._sent.items() if proposal.sent_term == term
+        )
 
     def resolve(self, session: int, numbers: Sequence[int], results: Sequence[Any]) -> None:
         """Complete this member's waiting proposals with the results of a log entry that was just applied."""
@@ -118,7 +120,7 @@ class Proposals:
         """
         if term > self._applied_term:
             self._applied_term = term
-            for proposal in self._pop_sent(lambda each: (each.sent_term or 0) < term):
+            for proposal in self._pop_sent(lambda proposal: (proposal.sent_term or 0) < term):
                 proposal.number, proposal.sent_term = 0, None
                 self._queued.append(proposal)
 
@@ -130,9 +132,9 @@ class Proposals:
             self._finish(proposal, None, OutcomeUnknown("a snapshot from the leader took the entry's place"))
 
     def expire(self, now: float) -> None:
-        for proposal in self._pop_queued(lambda each: each.deadline <= now):
+        for proposal in self._pop_queued(lambda proposal: proposal.deadline <= now):
             self._finish(proposal, None, NotLeader("no leader was known in time"))
-        for proposal in self._pop_sent(lambda each: each.deadline <= now):
+        for proposal in self._pop_sent(lambda proposal: proposal.deadline <= now):
             self._finish(proposal, None, OutcomeUnknown("sent to the leader, but no result arrived in time"))
 
     def abandon(self, unsent: RaftError, sent: RaftError) -> None:
@@ -143,7 +145,7 @@ class Proposals:
         """Return the next batch to resend. A proposal is only ever resent in the term in which it was first
         sent."""
         waiting = (self._sent[number] for number in self._to_resend if number in self._sent)
-        taken = self._batch(each for each in waiting if each.sent_term == term)
+        taken = self._batch(proposal for proposal in waiting if proposal.sent_term == term)
         while self._to_resend and (not taken or self._to_resend[0] <= taken[-1].number):
             self._to_resend.popleft()
         return taken
@@ -163,13 +165,13 @@ class Proposals:
         return batch
 
     def _pop_queued(self, chosen: Callable[[Proposal], bool]) -> list[Proposal]:
-        popped = [each for each in self._queued if chosen(each)]
+        popped = [proposal for proposal in self._queued if chosen(proposal)]
         if popped:
-            self._queued = deque(each for each in self._queued if not chosen(each))
+            self._queued = deque(proposal for proposal in self._queued if not chosen(proposal))
         return popped
 
     def _pop_sent(self, chosen: Callable[[Proposal], bool]) -> list[Proposal]:
-        return [self._sent.pop(number) for number, each in list(self._sent.items()) if chosen(each)]
+        return [self._sent.pop(number) for number, proposal in list(self._sent.items()) if chosen(proposal)]
 
     def _finish(self, proposal: Proposal, result: Any, error: RaftError | None) -> None:
         self._bytes -= len(proposal.command)

@@ -152,7 +152,7 @@ class Reads:
 
     def reset(self) -> None:
         """Queue the unanswered reads again, because the leader has changed."""
-        self._waiting = [read for each in self._asked for read in each.reads] + self._waiting
+        self._waiting = [read for request in self._asked for read in request.reads] + self._waiting
         self._asked.clear()
 
     def applied(self, index: int) -> None:
@@ -162,9 +162,9 @@ class Reads:
 
     def expire(self, now: float) -> None:
         self._waiting = _drop_expired(self._waiting, now)
-        for each in self._asked:
-            each.reads = _drop_expired(each.reads, now)
-        self._asked = deque(each for each in self._asked if each.reads)
+        for request in self._asked:
+            request.reads = _drop_expired(request.reads, now)
+        self._asked = deque(request for request in self._asked if request.reads)
         for _, _, reads in self._confirmed:
             reads[:] = _drop_expired(reads, now)
 
@@ -172,7 +172,7 @@ class Reads:
         self.reset()
         groups = [self._waiting, *(reads for _, _, reads in self._confirmed)]
         self._waiting, self._confirmed = [], []
-        for read in [each for group in groups for each in group]:
+        for read in [read for group in groups for read in group]:
             read.done(0, error)
 
 

@@ -504,7 +504,7 @@ class Replica:
         self._electorate.adopt(membership.voters)
         self.greeter.adopt(membership)
         self.core.set_members(membership.voters - {me}, membership.learners - {me})
-        for peer in [each for each in self._connected if each not in membership.members]:
+        for peer in [peer for peer in self._connected if peer not in membership.members]:
             self._connected.discard(peer)
             self._replication.reset(peer)
         if me not in membership.members and not self.removed:

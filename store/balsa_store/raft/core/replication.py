@@ -126,8 +126,8 @@ class Replication:
         """
         if peer is None:
             self.vouched = 0
-        for each in list(self._progress) if peer is None else [peer]:
-            progress = self._progress.pop(each, None)
+        for follower in list(self._progress) if peer is None else [peer]:
+            progress = self._progress.pop(follower, None)
             if progress is not None and progress.snapshot is not None:
                 progress.snapshot.reader.close()
 
@@ -217,9 +217,9 @@ class Replication:
         """Tell whether a majority can be reached from voters that have acknowledged a later read round than this
         follower, or the same one and have a lower id."""
         own, better = (self._progress[peer].round_acknowledged, -peer), 0
-        for each in self._electorate.others:
-            progress = self._progress.get(each)
-            better += progress is not None and (progress.round_acknowledged, -each) > own
+        for voter in self._electorate.others:
+            progress = self._progress.get(voter)
+            better += progress is not None and (progress.round_acknowledged, -voter) > own
         return better + 1 >= self._electorate.quorum
 
     def _is_spare(self, peer: int, connected: Container[int]) -> bool:
@@ -229,9 +229,9 @@ class Replication:
         """
         own = self._peer_priority(peer)
         better = [
-            each
-            for each in self._electorate.others
-            if each != peer and each in connected and self._peer_priority(each) > own
+            voter
+            for voter in self._electorate.others
+            if voter != peer and voter in connected and self._peer_priority(voter) > own
         ]
         return len(better) + 1 >= self._electorate.quorum
 
@@ -286,9 +286,9 @@ class Replication:
     def _offer_snapshot(self, peer: int, progress: _Progress, heartbeat: bool, read_round: int) -> None:
         if progress.snapshot is None:
             progress.clear()
-            found = self._compaction.for_follower(peer)
-            if found is not None:
-                meta, reader = found
+            snapshot = self._compaction.for_follower(peer)
+            if snapshot is not None:
+                meta, reader = snapshot
                 progress.snapshot = _Outgoing(meta.index, meta.term, reader)
                 self._send_snapshot_chunks(peer, progress.snapshot)
         if heartbeat:

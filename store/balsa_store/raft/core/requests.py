@@ -134,20 +134,20 @@ class Requests:
             waiting.append(_as_group(self.proposals.session, taken))
         groups: list[Group] = []
         size = 0
-        for each in waiting:
-            if not isinstance(each, Group):
-                if self._must_wait(each[2], membership, connected):
-                    self._forwarded.append(each)
+        for request in waiting:
+            if not isinstance(request, Group):
+                if self._must_wait(request[2], membership, connected):
+                    self._forwarded.append(request)
                     continue
                 self._append_groups(groups)
                 groups, size = [], 0
-                self._append_change(*each, membership, connected)
+                self._append_change(*request, membership, connected)
                 continue
-            added = sum(map(len, each.commands))
+            added = sum(map(len, request.commands))
             if groups and size + added > self._limits.batch_bytes:
                 self._append_groups(groups)
                 groups, size = [], 0
-            groups.append(each)
+            groups.append(request)
             size += added
         self._append_groups(groups)
         if self._proposers:
@@ -209,7 +209,7 @@ class Requests:
             return None
         if (
             change.operation is Operation.REMOVE
-            and sum(after.members[each].started for each in voters) >= quorum
+            and sum(after.members[voter].started for voter in voters) >= quorum
         ):
             return "unhealthy cluster"
         return "re-configuration failed due to not enough started members"
@@ -301,4 +301,8 @@ def _as_group(session: int, taken: list[Proposal]) -> Group | tuple[int, int, Ch
     change = taken[0].change
     if change is not None:
         return session, taken[0].number, change
-    return Group(session, tuple([each.number for each in taken]), tuple([each.command for each in taken]))
+    return Group(
+        session,
+        tuple([proposal.number for proposal in taken]),
+        tuple([proposal.command for proposal in taken]),
+    )

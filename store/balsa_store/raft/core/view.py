@@ -35,7 +35,7 @@ def view_of(status: RaftStatus, log: RaftLog, events: Events) -> RaftView:
         last_index=status.last_index,
         entries=tuple(map(entry, last)),
         term_starts=tuple(map(entry, _term_starts(log))),
-        events=tuple(_event_view(each, now) for each in events.recent),
+        events=tuple(_event_view(event, now) for event in events.recent),
     )
 
 

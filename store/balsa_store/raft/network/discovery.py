@@ -55,26 +55,31 @@ async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
 
     Raises OSError if no member answers.
     """
-    found: list[Join] = []
+    answers: list[Join] = []
     why: Exception | None = None
     for url in urls:
         try:
             async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
-                found.append(await _ask(url, tls))
+                answers.append(await _ask(url, tls))
         except (OSError, EOFError, ProtocolError, ValueError) as error:
             why = error
-    if not found:
+    if not answers:
         raise OSError(f"no other member answers: {why or 'there is none'}")
-    return max(found, key=lambda each: each.index)
+    return max(answers, key=lambda answer: answer.index)
 
 
 def _others(config: RaftConfig) -> list[str]:
-    return [url for name, each in config.initial_members.items() if name != config.name for url in each]
+    return [
+        url
+        for name, member_urls in config.initial_members.items()
+        if name != config.name
+        for url in member_urls
+    ]
 
 
 def _lists_us_as_unstarted(join: Join, config: RaftConfig) -> bool:
     urls = set(config.initial_members[config.name])
-    return any(not each.started and urls == set(each.peer_urls) for each in join.members)
+    return any(not member.started and urls == set(member.peer_urls) for member in join.members)
 
 
 async def _ask(url: str, tls: ssl.SSLContext) -> Join:

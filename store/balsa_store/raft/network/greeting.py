@@ -110,12 +110,14 @@ class Greeter:
         if self.takes_part:
             return []
         members = self._membership.members
-        return sorted(members[each].name for each in self._other_member_ids - self._confirmed)
+        return sorted(members[member_id].name for member_id in self._other_member_ids - self._confirmed)
 
     @property
     def refusing(self) -> list[str]:
         """Return the names of the voters that have refused this member's last greeting."""
-        return sorted(each.name for each in self._membership.members.values() if each.id in self._refusing)
+        return sorted(
+            member.name for member in self._membership.members.values() if member.id in self._refusing
+        )
 
     @property
     def _other_member_ids(self) -> frozenset[int]:

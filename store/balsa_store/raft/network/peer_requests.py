@@ -59,7 +59,9 @@ class PeerRequests:
                 {"type": "members_reply", "cluster_id": self._cluster_id, "members": packed, "index": applied}
             )
             return
-        check_member(caller.transport, request, [each.name for each in members.values()], self._cluster_id)
+        check_member(
+            caller.transport, request, [member.name for member in members.values()], self._cluster_id
+        )
         if caller.hashing is not None:
             raise ProtocolError(f"a {request['type']} on a connection that still waits for an answer")
         if request["type"] == "hash_request":

@@ -280,11 +280,11 @@ class PeerTransport:
     def set_members(self, members: Mapping[int, Member]) -> None:
         """Connect to new members, and disconnect from removed ones."""
         before, self._members = self._members, members
-        others = (each for each in members if each != self._member_id)
-        self.stats = {each: self.stats.get(each) or PeerStats() for each in others}
+        others = (peer for peer in members if peer != self._member_id)
+        self.stats = {peer: self.stats.get(peer) or PeerStats() for peer in others}
         if self._receiver is None:
             return
-        for peer in [each for each in self._dialers if self._must_redial(each, before)]:
+        for peer in [peer for peer in self._dialers if self._must_redial(peer, before)]:
             self._dialers.pop(peer).cancel()
         for peer, link in list(self._links.items()):
             if peer not in members or not _has_data(link, members[peer]):
@@ -354,7 +354,7 @@ class PeerTransport:
             if (link := self._links.get(peer)) is not None:
                 await asyncio.shield(link.closed)
             await asyncio.sleep(UNHEARD_S)
-            if peer not in self._links and not any(each.greets_for(peer) for each in self._strangers):
+            if peer not in self._links and not any(link.greets_for(peer) for link in self._strangers):
                 return
 
     async def _dial(self, url: str) -> _Link:
@@ -467,7 +467,7 @@ class PeerTransport:
         receiver.on_connected(member.id)
 
     def _is_anothers(self, name: str, member_id: int) -> bool:
-        return any(each.name == name and each.id != member_id for each in self._members.values())
+        return any(member.name == name and member.id != member_id for member in self._members.values())
 
     def _deliver(self, peer: Member, message: Message) -> None:
         if self._receiver is not None and peer.name not in self.faults.dropped_from:
@@ -498,7 +498,7 @@ def _has_data(link: _Link, member: Member) -> bool:
 def listen_places(sockets: Sequence[socket.socket], urls: Sequence[str]) -> list[dict[str, Any]]:
     """Return the arguments of `create_server` for each of these sockets or, if there are none, for each URL."""
     if sockets:
-        return [{"sock": each} for each in sockets]
+        return [{"sock": listener} for listener in sockets]
     return [dict(zip(("host", "port"), address(url), strict=True)) for url in urls]
 
 

@@ -163,7 +163,7 @@ async def _answering(config: RaftConfig, repairer: Repairer) -> AsyncIterator[No
     try:
         if (tls := config.server_tls) is not None:
             urls = config.listen_urls or config.initial_members[config.name]
-            for place in listen_places([each.dup() for each in config.listen_sockets], urls):
+            for place in listen_places([listener.dup() for listener in config.listen_sockets], urls):
                 servers.append(await asyncio.get_running_loop().create_server(partial(accept, tls), **place))
         yield
     finally:

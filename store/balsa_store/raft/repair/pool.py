@@ -61,7 +61,7 @@ class Pool:
 
     def down_from(self, last: int) -> Iterator[Piece]:
         """Yield the recovered log entries up to the index `last`, the highest first."""
-        for index in sorted((each for each in self._by_index if each <= last), reverse=True):
+        for index in sorted((index for index in self._by_index if index <= last), reverse=True):
             for term, (data, previous_term) in self._by_index[index].items():
                 yield data, index, term, previous_term
 
@@ -91,7 +91,7 @@ class Pool:
         """Return the recovered log entries from after the snapshot at `base` towards `end`, up to the first one
         that is missing.
         """
-        while (found := self.assemble(base, end)).wanted:
-            before = max(self.down_from(found.wanted - 1), key=lambda each: each[1:3], default=None)
+        while (assembly := self.assemble(base, end)).wanted:
+            before = max(self.down_from(assembly.wanted - 1), key=lambda entry: entry[1:3], default=None)
             end = base if before is None else (before[2], before[1])
-        return found.entries
+        return assembly.entries

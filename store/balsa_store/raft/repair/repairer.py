@@ -59,7 +59,7 @@ class Repairer:
         self._config, self._disk, self._directory = config, disk, config.data_dir / "member"
         self._spare_identity = identity.replacement(disk, self._directory)
         own = [self._spare_identity] if self._spare_identity else identity.copies(disk, self._directory)
-        self._data_ids = {each.data_id for each in own}
+        self._data_ids = {identity.data_id for identity in own}
         self._found = salvage.read(disk, self._directory / "wal")
         assert self._found.end is not None
         assert self._found.promises is not None
@@ -83,7 +83,9 @@ class Repairer:
     @property
     def peers(self) -> dict[str, Sequence[str]]:
         """Return the URLs of the other members by name, as far as the flags and the intact files know them."""
-        stored = {each.name: each.peer_urls for each in self._membership.members.values() if each.name}
+        stored = {
+            member.name: member.peer_urls for member in self._membership.members.values() if member.name
+        }
         given = self._config.initial_members
         return {
             name: list(dict.fromkeys([*stored.get(name, ()), *given.get(name, ())]))
@@ -130,29 +132,40 @@ class Repairer:
                     later_ends.setdefault(name, end)
             ends = [self._own_end, *sorted(set(later_ends.values()))]
             own, *others = (self._found.pool.assemble(self._base.position, end) for end in ends)
-            tried = [own, *(each for each in others if each.wanted or self._has_committed(each.entries))]
-            self._whole = next((each for each in tried if not each.wanted), None)
-            if self._whole is None and not (yield from self._fetch([each.wanted for each in tried])):
+            tried = [
+                own,
+                *(
+                    assembly
+                    for assembly in others
+                    if assembly.wanted or self._has_committed(assembly.entries)
+                ),
+            ]
+            self._whole = next((assembly for assembly in tried if not assembly.wanted), None)
+            if self._whole is None and not (yield from self._fetch([assembly.wanted for assembly in tried])):
                 return False
         return True
 
     def finish(self) -> None:
         """Rewrite the WAL from the recovered entries and set the damaged files aside, once `attempt` has
         succeeded. Raises OSError."""
-        found, wal = self._found, self._directory / "wal"
+        salvaged, wal = self._found, self._directory / "wal"
         assert self._whole is not None
         (term, index), kept = self._base.position, self._directory / KEPT
         entries = [(b"", index, term), *self._whole.entries]
-        commit = max(index, min(found.commit, entries[-1][1]), last_shared(entries, self._head))
-        state = WalState(found.metadata, *self._promises, commit, entries)
+        commit = max(index, min(salvaged.commit, entries[-1][1]), last_shared(entries, self._head))
+        state = WalState(salvaged.metadata, *self._promises, commit, entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
-        floor, batch = max(found.floor, self._own_end), found.last_batch + 1
-        if self._promises != found.promises:  # No crash may leave the fetched snapshot beside the old term.
-            watermark.write(self._disk, wal, Mark(CLOSED, batch, *self._promises, self._own_end, found.floor))
+        floor, batch = max(salvaged.floor, self._own_end), salvaged.last_batch + 1
+        if (
+            self._promises != salvaged.promises
+        ):  # No crash may leave the fetched snapshot beside the old term.
+            watermark.write(
+                self._disk, wal, Mark(CLOSED, batch, *self._promises, self._own_end, salvaged.floor)
+            )
         self._make_empty_directory(kept)
-        self._move_durably([each for each in self._snapshots.all() if each != self._base.path], kept)
+        self._move_durably([path for path in self._snapshots.all() if path != self._base.path], kept)
         self._move_durably(
-            [each for each in self._fetched.all() if each == self._base.path], self._directory / "snap"
+            [path for path in self._fetched.all() if path == self._base.path], self._directory / "snap"
         )
         self._make_empty_directory(self._directory / "fetched")
         Wal.rewrite(self._disk, wal, state, floor, batch)
@@ -164,14 +177,14 @@ class Repairer:
     def _has_committed(self, entries: Sequence[Entry]) -> bool:
         """Tell whether the snapshot and these entries of a peer are certain to include all that this member knew
         to be committed. A more up-to-date log can lack such an entry, as in figure 8 of the Raft paper."""
-        found = self._found
-        assert found.promises is not None
-        if found.commit <= max(self._base.position[1], last_shared(entries, self._own_end)):
+        salvaged = self._found
+        assert salvaged.promises is not None
+        if salvaged.commit <= max(self._base.position[1], last_shared(entries, self._own_end)):
             return True
-        if found.commit_term is not None:
-            return any((term, index) == (found.commit_term, found.commit) for _, index, term in entries)
+        if salvaged.commit_term is not None:
+            return any((term, index) == (salvaged.commit_term, salvaged.commit) for _, index, term in entries)
         # A leader has all that was committed up to its term.
-        return any(term >= found.promises.term for _, _, term in entries)
+        return any(term >= salvaged.promises.term for _, _, term in entries)
 
     def _learn_from_heads(self) -> Position:
         """Take the members from the newest snapshot whose head is intact, even if its rest is not. Return its
@@ -196,7 +209,7 @@ class Repairer:
                 if (reply := (yield name, self._repair_request(last))) is None:
                     break
                 self._ends[name] = reply["end_term"], reply["end_index"]
-                is_new |= any([self._found.pool.add(*each) for each in reply["pieces"]])  # noqa: C419 - all of them
+                is_new |= any([self._found.pool.add(*piece) for piece in reply["pieces"]])  # noqa: C419 - all of them
                 offers.append((reply["snapshot"], name))
         if is_new:
             return True

@@ -56,23 +56,23 @@ def read(disk: Disk, directory: Path) -> Salvage:
     mark = watermark.read(disk, directory)
     is_exact = mark is not None and mark.boot_id in (disk.boot_id(), CLOSED)
     items = list(_items(disk, directory))
-    found = Salvage(floor=mark.floor if mark else NOWHERE)
-    found.last_batch = max(
-        [mark.batch if mark else 0, *(each.batch for each in items if isinstance(each, Found))]
+    salvaged = Salvage(floor=mark.floor if mark else NOWHERE)
+    salvaged.last_batch = max(
+        [mark.batch if mark else 0, *(item.batch for item in items if isinstance(item, Found))]
     )
-    records = (each.record for each in items if isinstance(each, Found))
+    records = (item.record for item in items if isinstance(item, Found))
     spare = small_file.read_spare(disk, small_file.spare_metadata(directory.parent)) or b""
-    found.metadata = next((payload for kind, payload in records if kind is Kind.METADATA), spare)
+    salvaged.metadata = next((payload for kind, payload in records if kind is Kind.METADATA), spare)
     synced, tail = _split_tail(items, mark.batch if mark else -1)
-    if not is_exact and any(isinstance(each, Gap) and each.is_garbled for each in tail):
+    if not is_exact and any(isinstance(item, Gap) and item.is_garbled for item in tail):
         synced = items
     for item in _with_mark(synced, mark, is_exact):
-        _replay_item(found, item)
-    if not found.metadata:
+        _replay_item(salvaged, item)
+    if not salvaged.metadata:
         raise Corrupted(directory, 0, "no intact record says whose log it is")
-    if found.promises is None or found.end is None:
+    if salvaged.promises is None or salvaged.end is None:
         raise Corrupted(directory, 0, "no intact record says what the member has promised")
-    return found
+    return salvaged
 
 
 def _items(disk: Disk, directory: Path) -> Iterator[Found | Gap]:
@@ -96,7 +96,7 @@ def _split_tail(items: list[Found | Gap], marked_batch: int) -> tuple[list[Found
     """Split the WAL's records into those to keep and a tail that a crash may have torn: the last batch, if it is
     incomplete and newer than `marked_batch`, the last one known to be synced.
     """
-    records = [(at, each) for at, each in enumerate(items) if isinstance(each, Found)]
+    records = [(at, item) for at, item in enumerate(items) if isinstance(item, Found)]
     if not records:
         return items, []
     last_at, last = records[-1]
@@ -116,7 +116,7 @@ def _start_of_torn_batch(
     last_at, last = records[-1]
     if last.batch <= marked_batch:
         return None  # it was synced
-    earlier = [(at, each) for at, each in records if each.batch < last.batch]
+    earlier = [(at, item) for at, item in records if item.batch < last.batch]
     if not earlier:
         return None  # nothing shows where it begins
     previous_at, previous = earlier[-1]
@@ -124,7 +124,7 @@ def _start_of_torn_batch(
     has_previous_ended = (previous.batch, previous.remaining) == (last.batch - 1, 0)
     if not (is_previous_marked or has_previous_ended):
         return None  # the damage may reach back into a synced batch
-    has_gap = any(isinstance(each, Gap) for each in items[previous_at:last_at])
+    has_gap = any(isinstance(item, Gap) for item in items[previous_at:last_at])
     return previous_at + 1 if last.remaining or has_gap else None
 
 
@@ -134,7 +134,7 @@ def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> l
     """
     if mark is None:
         return [*items]
-    later = (at for at, each in enumerate(items) if isinstance(each, Found) and each.batch > mark.batch)
+    later = (at for at, item in enumerate(items) if isinstance(item, Found) and item.batch > mark.batch)
     place = next(later, None)
     if place is None:
         last = items[-1] if items else None
@@ -146,40 +146,40 @@ def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> l
     return [*items[:place], mark, *items[place:]]
 
 
-def _replay_item(found: Salvage, item: Found | Gap | Mark) -> None:
+def _replay_item(salvaged: Salvage, item: Found | Gap | Mark) -> None:
     if isinstance(item, Mark):
-        found.promises, found.end = Promises(item.term, item.vote), item.last
+        salvaged.promises, salvaged.end = Promises(item.term, item.vote), item.last
     elif isinstance(item, Gap):
-        found.promises = None
-        found.terms.clear()
-        found.end = found.end if item.size_bytes < _CHANGING_BYTES else None
+        salvaged.promises = None
+        salvaged.terms.clear()
+        salvaged.end = salvaged.end if item.size_bytes < _CHANGING_BYTES else None
     else:
-        _replay_record(found, *item.record)
-    if found.end is not None:
-        found.pool.note(found.end)
+        _replay_record(salvaged, *item.record)
+    if salvaged.end is not None:
+        salvaged.pool.note(salvaged.end)
 
 
-def _replay_record(found: Salvage, kind: Kind, payload: bytes) -> None:
+def _replay_record(salvaged: Salvage, kind: Kind, payload: bytes) -> None:
     if kind is Kind.METADATA:
-        found.metadata = payload
-        found.terms.clear()  # An earlier repair may have written this segment, with another log.
+        salvaged.metadata = payload
+        salvaged.terms.clear()  # An earlier repair may have written this segment, with another log.
     elif kind is Kind.HARD_STATE:
-        found.promises = Promises(*msgpack.unpackb(payload))
+        salvaged.promises = Promises(*msgpack.unpackb(payload))
     elif kind is Kind.COMMIT:
-        if (commit := int.from_bytes(payload, "little")) > found.commit:
-            found.commit, found.commit_term = commit, found.terms.get(commit)
+        if (commit := int.from_bytes(payload, "little")) > salvaged.commit:
+            salvaged.commit, salvaged.commit_term = commit, salvaged.terms.get(commit)
     elif kind is Kind.ENTRY:
         (data, index, term), previous_term = unpack_entry(payload)
         if previous_term is None:
-            previous_term = found.end[0] if found.end and found.end[1] == index - 1 else UNKNOWN
-        found.pool.add(data, index, term, previous_term)
-        _set_end(found, term, index)
+            previous_term = salvaged.end[0] if salvaged.end and salvaged.end[1] == index - 1 else UNKNOWN
+        salvaged.pool.add(data, index, term, previous_term)
+        _set_end(salvaged, term, index)
     else:
         index, term = _PAIR.unpack_from(payload)
-        _set_end(found, term, index - 1 if kind is Kind.TRUNCATE else index)
+        _set_end(salvaged, term, index - 1 if kind is Kind.TRUNCATE else index)
 
 
-def _set_end(found: Salvage, term: int, index: int) -> None:
-    found.end, found.terms[index] = (term, index), term
-    if index == found.commit:
-        found.commit_term = term
+def _set_end(salvaged: Salvage, term: int, index: int) -> None:
+    salvaged.end, salvaged.terms[index] = (term, index), term
+    if index == salvaged.commit:
+        salvaged.commit_term = term

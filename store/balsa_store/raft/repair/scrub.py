@@ -18,7 +18,7 @@ STEP_BYTES = 64 * 1024
 def steps(disk: Disk, storage: Storage) -> Iterator[int]:
     """Check the newest snapshot and the log as far as it is written now, and yield the bytes that each step has
     read. The steps may run in a thread, as long as no file is removed meanwhile. Raises Corrupted, OSError."""
-    segments = [_verify_segment(disk, *each) for each in storage.log.wal.written()]
+    segments = [_verify_segment(disk, *segment) for segment in storage.log.wal.written()]
     newest = storage.snapshots.latest()
     if newest is None and storage.log.base_index > FIRST[1]:
         raise FileNotFoundError("the log is compacted, but the snapshot is missing")

@@ -96,8 +96,8 @@ def _published_data_id(directory: Path, snapshots: SnapshotStore, state: WalStat
     newest, base_index = snapshots.latest(), state.entries[0][1]
     meta = snapshots.read_meta(newest) if newest else SnapshotMeta(*FIRST[1:], Membership.unpack(members))
     if meta.index < base_index:
-        found = f"it ends at entry {meta.index}" if newest else "there is no snapshot"
-        why = f"{found}, but the log begins after {base_index} in {directory / 'wal'}"
+        snapshot_end = f"it ends at entry {meta.index}" if newest else "there is no snapshot"
+        why = f"{snapshot_end}, but the log begins after {base_index} in {directory / 'wal'}"
         raise Corrupted(newest or directory / "snap", 0, why)
     own = after_changes(meta.membership, state.entries, meta.index, state.commit).members.get(member)
     return own.data_id if own else 0
@@ -106,7 +106,7 @@ def _published_data_id(directory: Path, snapshots: SnapshotStore, state: WalStat
 def _fitting(copies: list[Identity], data_id: int, directory: Path) -> list[Identity]:
     """Return the copies of the identity that have the data ID which the log names, if it names one. Raises
     Incomplete if there is none."""
-    fitting = [each for each in copies if data_id in (0, each.data_id)]
+    fitting = [identity for identity in copies if data_id in (0, identity.data_id)]
     if data_id and not fitting:
         raise Incomplete(
             f"{directory / identities.NAME} and its spare copy are missing, or are not this log's"
@@ -200,7 +200,7 @@ def _bootstrap_metadata(config: RaftConfig, disk: Disk) -> bytes:
     cluster = origin.cluster_id(disk, config.data_dir / "member", membership.cluster_id)
     if config.join is not None:
         cluster = config.join.cluster_id
-        membership = Membership({each.id: each for each in config.join.members})
+        membership = Membership({member.id: member for member in config.join.members})
         identifier = _own_id(config, membership)
     packed: bytes = msgpack.packb((cluster, identifier, config.name, membership.pack()))
     return packed

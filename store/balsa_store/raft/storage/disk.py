@@ -143,7 +143,7 @@ class OsDisk:
 
     def list(self, path: Path) -> list[str]:
         try:
-            return sorted(each.name for each in path.iterdir())
+            return sorted(child.name for child in path.iterdir())
         except FileNotFoundError:
             return []
 

@@ -76,9 +76,9 @@ def copies(disk: Disk, directory: Path) -> list[Identity]:
     """Return what exists of the identity file and its spare copy. Where one of them is older, it comes last.
     Raises Corrupted if the file is damaged."""
     spare = small_file.read_spare(disk, small_file.spare_identity(directory))
-    found = small_file.read(disk, directory / NAME), spare
-    both = [_unpack(data, disk, directory) for data in found if data is not None]
-    return sorted(both, key=lambda each: (each.founded, len(each.met)), reverse=True)
+    contents = small_file.read(disk, directory / NAME), spare
+    both = [_unpack(data, disk, directory) for data in contents if data is not None]
+    return sorted(both, key=lambda identity: (identity.founded, len(identity.met)), reverse=True)
 
 
 def replacement(disk: Disk, directory: Path) -> Identity | None:

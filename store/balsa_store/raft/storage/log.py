@@ -43,7 +43,7 @@ class RaftLog:
         self._packer = Packer()
         self._packed_index = self.base_index  # entries up to this index are compressed
         # This is an upper bound of the uncompressed entries' size.
-        self._plain_bytes = sum(len(each[0]) for each in self.entries)
+        self._plain_bytes = sum(len(entry[0]) for entry in self.entries)
 
     @property
     def base_index(self) -> int:
@@ -79,7 +79,7 @@ class RaftLog:
 
     def bytes_after(self, index: int) -> int:
         """Return the size of the entries after `index`."""
-        return sum(len(each[0]) for each in self.entries if each[1] > index)
+        return sum(len(entry[0]) for entry in self.entries if entry[1] > index)
 
     def batch(self, first: int, size_bytes: int) -> Sequence[Entry]:
         """Return entries from `first` on, of about `size_bytes` together, but at least one if there is one."""
@@ -107,14 +107,14 @@ class RaftLog:
         if self._packed_index < self.base_index:  # some entries were dropped before they were compressed
             self._packed_index, self._plain_bytes = (
                 self.base_index,
-                sum(len(each[0]) for each in self.entries),
+                sum(len(entry[0]) for entry in self.entries),
             )
             return
         if self._packed_index >= self.commit:
             return
-        block = [each for each in self.batch(self._packed_index + 1, size_bytes) if each[1] <= self.commit]
+        block = [entry for entry in self.batch(self._packed_index + 1, size_bytes) if entry[1] <= self.commit]
         for data, (_, index, term) in zip(
-            self._packer.pack([each[0] for each in block], self.block_files), block, strict=True
+            self._packer.pack([entry[0] for entry in block], self.block_files), block, strict=True
         ):
             self.entries[index - self.base_index] = (data, index, term)
             self._packed_index = index
@@ -126,7 +126,7 @@ class RaftLog:
         if index <= self.last_index:
             self.on_truncate(index, self.last_index, self.entries[-1][2])
             self.synced_index = min(self.synced_index, index - 1)
-            self._plain_bytes -= sum(len(each[0]) for each in self.entries[index - self.base_index :])
+            self._plain_bytes -= sum(len(entry[0]) for entry in self.entries[index - self.base_index :])
             del self.entries[index - self.entries[0][1] :]
             self.last_index = self.entries[-1][1]
             self.wal.truncate(index, self.entries[-1][2])

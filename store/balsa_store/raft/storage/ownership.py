@@ -58,7 +58,7 @@ def _likeliest(config: RaftConfig, owners: list[_Owner], listed: Collection[Coll
     by_flags = member_id(config.initial_members[config.name], config.cluster_token)
 
     def evidence(owner: _Owner) -> tuple[bool, bool, bool, int]:
-        is_listed = any(owner.member_id in each for each in listed)
+        is_listed = any(owner.member_id in members for members in listed)
         return owner.name == config.name, owner.member_id == by_flags, is_listed, owners.count(owner)
 
     return max(owners, key=evidence)

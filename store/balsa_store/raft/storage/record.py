@@ -98,14 +98,14 @@ def pack_header(number: int) -> bytes:
 def check_header(path: Path, data: bytes, number: int) -> None:
     if len(data) < HEADER_BYTES:
         raise Corrupted(path, 0, "the segment's header is cut off")
-    magic, _, _, found, crc = _HEADER.unpack_from(data)
+    magic, _, _, stored_number, crc = _HEADER.unpack_from(data)
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a write-ahead log")
     if crc32(data[: HEADER_BYTES - _CRC_BYTES]) != crc:
         raise Corrupted(path, 0, "the segment's header does not match its checksum")
     check_version(path, data)
-    if found != number:
-        raise Corrupted(path, 0, f"holds segment {found}")
+    if stored_number != number:
+        raise Corrupted(path, 0, f"holds segment {stored_number}")
 
 
 def check_version(path: Path, data: bytes) -> None:
@@ -139,12 +139,12 @@ def scan(path: Path, data: bytes, last_batch: int) -> Scan:
     offset, batch, remaining = HEADER_BYTES, last_batch, 0
     used = len(data.rstrip(b"\0"))  # no record begins beyond this offset
     while offset < used:
-        found = _read(data, offset)
-        if found is None:
+        parsed = _read(data, offset)
+        if parsed is None:
             _refuse_if_synced(path, data, offset, used, batch if remaining else batch + 1)
             garbled = not _lacks_a_sector(data, offset, used)
             break
-        record, *place, offset_after = found
+        record, *place, offset_after = parsed
         expected = [batch, remaining - 1] if remaining else [batch + 1, place[1]]
         if place != expected and last_batch >= 0:
             raise Corrupted(path, offset, f"batch {place[0]} follows batch {batch}")
@@ -163,12 +163,12 @@ def intact_records(data: bytes) -> Iterator[Found | Gap]:
     offset, used = HEADER_BYTES, len(data.rstrip(b"\0"))
     last_batch: int | None = None
     while offset < used:
-        if (found := _read(data, offset)) is None:
+        if (parsed := _read(data, offset)) is None:
             after = _end_of_gap(data, offset, used, last_batch)
             yield Gap(after - offset if after < used else len(data), not _lacks_a_sector(data, offset, used))
             offset = after
         else:
-            record, last_batch, remaining, offset = found
+            record, last_batch, remaining, offset = parsed
             yield Found(record, last_batch, remaining)
 
 
@@ -244,9 +244,9 @@ def _refuse_if_synced(path: Path, data: bytes, offset: int, used: int, torn_batc
 
 def _batches_after(data: bytes, offset: int, used: int) -> Iterator[int]:
     while offset < used:
-        found = _read(data, offset)
-        if found is None:
+        parsed = _read(data, offset)
+        if parsed is None:
             offset += 1
         else:
-            yield found[1]
-            offset = found[3]
+            yield parsed[1]
+            offset = parsed[3]

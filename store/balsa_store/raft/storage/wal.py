@@ -136,26 +136,26 @@ class Wal:
         relies on it: a member must not acknowledge it, and no later batch may reach the disk without it.
         """
         loaded = _load(disk, directory)
-        state, path, found = loaded.state, loaded.segments[-1].path, loaded.last_scan
+        state, path, scanned = loaded.state, loaded.segments[-1].path, loaded.last_scan
         mark = watermark.read(disk, directory)
-        lost = watermark.check_end(path, found, mark, disk.boot_id())
+        lost = watermark.check_end(path, scanned, mark, disk.boot_id())
         if lost is not None and not may_lose_end:
-            damage = EndLost(path, found.end, f"the log was synced to entry {lost.last[1]}, but ends here")
-            damage.is_garbled = found.garbled
+            damage = EndLost(path, scanned.end, f"the log was synced to entry {lost.last[1]}, but ends here")
+            damage.is_garbled = scanned.garbled
             raise damage
         check(state)
         wal = cls(disk, directory, state, segment_bytes)
-        wal._segments, wal._batch = loaded.segments, found.last_batch + 1
+        wal._segments, wal._batch = loaded.segments, scanned.last_batch + 1
         wal.floor = NOWHERE if mark is None else (lost or mark).floor
         if lost is not None:
             wal._open_mark(lost)  # record the loss before new batches can hide it
-        wal._cut_tail(path, found)
+        wal._cut_tail(path, scanned)
         wal._file = disk.append(path, segment_bytes)
         wal._file.sync()
         disk.sync_dir(directory)
         if lost is not None:
             _log.error(
-                "the disk has lost synced records", file=str(path), offset=found.end, entry=lost.last[1]
+                "the disk has lost synced records", file=str(path), offset=scanned.end, entry=lost.last[1]
             )
             state.term, state.vote = lost.term, lost.vote
             wal.set_hard_state(lost.term, lost.vote)
@@ -228,7 +228,7 @@ class Wal:
 
     def written(self) -> list[tuple[int, Path, int]]:
         """List the segments, each with its number, its path, and the bytes that have been written to it."""
-        return [(each.number, each.path, each.size_bytes) for each in self._segments]
+        return [(segment.number, segment.path, segment.size_bytes) for segment in self._segments]
 
     def detachable_bytes(self, index: int) -> int:
         """Return the size of the WAL segments that hold no entry after `index`, and so could be removed."""
@@ -271,12 +271,12 @@ class Wal:
             self._close_mark()
             self._file.close()
 
-    def _cut_tail(self, path: Path, found: Scan) -> None:
-        if found.torn:
+    def _cut_tail(self, path: Path, scanned: Scan) -> None:
+        if scanned.torn:
             _log.warning(
-                "cutting the log's tail", file=str(path), offset=found.end, size_bytes=found.tail_bytes
+                "cutting the log's tail", file=str(path), offset=scanned.end, size_bytes=scanned.tail_bytes
             )
-        self._disk.truncate(path, found.end)
+        self._disk.truncate(path, scanned.end)
 
     def _next_mark(self, batch: int) -> Mark:
         """Build the watermark for a fully synced WAL: its last batch, term, vote and last entry. The record of lost
@@ -367,13 +367,13 @@ def _load(disk: Disk, directory: Path) -> _Loaded:
         path = segment_path(directory, number)
         data = disk.read(path)
         check_header(path, data, number)
-        found = scan(path, data, last_batch)
-        if found.torn:
-            _check_torn(path, found, is_last=number == numbers[-1])
-        last_batch = found.last_batch
-        previous_index = replay(path, found.records, state)
-        segments.append(_Segment(number, path, previous_index, found.end))
-    return _Loaded(state, segments, found)
+        scanned = scan(path, data, last_batch)
+        if scanned.torn:
+            _check_torn(path, scanned, is_last=number == numbers[-1])
+        last_batch = scanned.last_batch
+        previous_index = replay(path, scanned.records, state)
+        segments.append(_Segment(number, path, previous_index, scanned.end))
+    return _Loaded(state, segments, scanned)
 
 
 def segment_path(directory: Path, number: int) -> Path:
@@ -396,10 +396,10 @@ def _segment_numbers(disk: Disk, directory: Path) -> list[int]:
     return numbers
 
 
-def _check_torn(path: Path, found: Scan, is_last: bool) -> None:
+def _check_torn(path: Path, scanned: Scan, is_last: bool) -> None:
     if not is_last:
-        raise Corrupted(path, found.end, "the segment ends in a torn record, and a later one follows")
-    if not found.records:  # a segment gets its name when its first batch is synced
+        raise Corrupted(path, scanned.end, "the segment ends in a torn record, and a later one follows")
+    if not scanned.records:  # a segment gets its name when its first batch is synced
         raise Corrupted(path, HEADER_BYTES, "the segment's first records do not match their checksums")
 
 

@@ -86,17 +86,17 @@ def write(disk: Disk, log_directory: Path, mark: Mark) -> None:
     disk.sync_dir(path.parent)
 
 
-def check_end(path: Path, found: Scan, mark: Mark | None, boot_id: bytes) -> Mark | None:
+def check_end(path: Path, scanned: Scan, mark: Mark | None, boot_id: bytes) -> Mark | None:
     """Check the end of the WAL's last segment against the watermark of the last sync. If synced records are lost,
     return the watermark with `floor` raised to the last synced entry, else None. Raises Corrupted.
     """
     is_exact = mark is not None and mark.boot_id in (boot_id, CLOSED)
-    if mark is not None and mark.batch > found.last_batch:
+    if mark is not None and mark.batch > scanned.last_batch:
         if not is_exact:
             raise Corrupted(
-                path, found.end, f"the log was synced to entry {mark.last[1]} or further, but ends here"
+                path, scanned.end, f"the log was synced to entry {mark.last[1]} or further, but ends here"
             )
         return mark._replace(boot_id=CLOSED, floor=max(mark.floor, mark.last))
-    if found.garbled and not is_exact:
-        raise Corrupted(path, found.end, "the last write is whole, but does not match its checksum")
+    if scanned.garbled and not is_exact:
+        raise Corrupted(path, scanned.end, "the last write is whole, but does not match its checksum")
     return None
