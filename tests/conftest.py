@@ -34,6 +34,9 @@ settings.load_profile("untimed")
 
 # .ci/run installs kubectl and Helm there. So the command that repeats a failed test finds them too.
 os.environ["PATH"] = f"{sys.prefix}/tools/first:{os.environ['PATH']}:/usr/sbin:{sys.prefix}/tools/bin"
+os.environ["PATH"] += (
+    f":{sys.prefix}/bin"  # Messages spell `balsa` with its path if the shell cannot find it.
+)
 
 pytest_plugins = [
     f"tests.support.{each}"

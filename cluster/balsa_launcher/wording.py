@@ -3,7 +3,6 @@
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TextIO
 
 from balsa_base.program.redaction import redacted
 
@@ -67,8 +66,3 @@ def mib(size_bytes: int) -> str:
 def join_with_and(names: Sequence[str]) -> str:
     """Join one or more names, as in "a, b and c"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
-
-
-def verbatim(stream: TextIO) -> TextIO:
-    """Return the stream for the user's own text, in which `balsa` commands must not be rewritten as suggestions."""
-    return getattr(stream, "verbatim", stream)

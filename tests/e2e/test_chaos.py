@@ -256,7 +256,7 @@ def test_a_run_that_holds_and_its_replay(site: Site, tmp_path: Path) -> None:
     assert outcome["linearizable_operations"] > 0
     assert any(each["text"].endswith("was deleted") for each in outcome["marks"])
     assert 'class="verdict good"' in (tmp_path / "report.html").read_text()
-    again = site.run(tmp_path, outcome["replay"].removeprefix("balsa chaos") + " --dry-run")
+    again = site.run(tmp_path, outcome["replay"].partition(" chaos")[2] + " --dry-run")
     for done, planned in zip(outcome["rounds"], again["rounds"], strict=True):
         for fault, line in zip(sorted(each["fault"] for each in done["blows"]), sorted(planned), strict=True):
             assert line.startswith(fault)

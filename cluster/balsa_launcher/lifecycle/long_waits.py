@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TextIO
 
@@ -34,8 +35,8 @@ _MAX_LINE_CHARS = 400
 class ExplainingProgress(Progress):
     """Progress that reports a wait during which nothing was printed for ten seconds."""
 
-    def __init__(self, out: TextIO, began_s: float, home: Home) -> None:
-        super().__init__(out, began_s)
+    def __init__(self, out: TextIO, began_s: float, home: Home, spell: Callable[[str], str] = str) -> None:
+        super().__init__(out, began_s, spell)
         self._home = home
         self._begin_wait()
 

@@ -288,7 +288,8 @@ def test_the_results_for_programs(shop):
     document = json.loads(output[output.index("{") : output.rindex("}") + 1])
     assert document["calls"] == [{"caller": "web", "callee": "db", "where": "db:5432"}]
     assert document["replay"] == (
-        "balsa chaos deploy/web --rounds 1 --seed 1 --recover 5s --store-clients 0 --namespace default "
+        "BALSA_HOME=HOME balsa chaos deploy/web "
+        "--rounds 1 --seed 1 --recover 5s --store-clients 0 --namespace default "
         "--fault 'pod-restart service/db' -- ./smoke-test.sh 'a <b>'"
     )
     suite = ElementTree.parse(shop.sim.directory / "junit.xml").find("testsuite")

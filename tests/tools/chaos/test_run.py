@@ -71,7 +71,7 @@ def test_everything_holds(cluster):
         f"Everything held. The run had 2 faults in 10 s.{NO_PODS}\n"
         "not judged: your applications; name one, or give a --check\n"
         "report: report.html\n"
-        "replay: balsa chaos --rounds 2 --seed 1 --order listed --rest 1s --store-clients 0 "
+        "replay: BALSA_HOME=HOME balsa chaos --rounds 2 --seed 1 --order listed --rest 1s --store-clients 0 "
         "--fault 'kill store leader for=2s' --fault 'pause scheduler-1 for=5s'\n"
     )
     assert cluster.processes.signals == [

@@ -1,11 +1,14 @@
 """Suggested commands name the user's cluster, and the user's own text stays as it is."""
 
-import sys
+import ast
+import io
+import re
 
 import pytest
 
-from balsa_launcher.wording import verbatim
-from balsa_tools.commands import hints, message_stream, selection
+from balsa_launcher.lifecycle.progress import Progress
+from balsa_tools.commands import COMMANDS, hints, selection
+from tests.support.layout import ROOT, source_files
 
 
 @pytest.fixture(autouse=True)
@@ -58,14 +61,93 @@ def test_a_name_in_the_environment_counts_too(monkeypatch):
     assert hints.as_typed("balsa restore") == "balsa --name three restore"
 
 
-@pytest.mark.parametrize(("prints_data", "first"), [(False, "balsa --name two up"), (True, "balsa up")])
-def test_any_message_is_rewritten_but_no_data(capsys, prints_data, first):
-    with message_stream.naming_cluster(prints_data=prints_data):
-        print("balsa up", flush=True)
-        sys.stdout.buffer.write(b"balsa down\n")
-        print("balsa status", file=sys.stderr)
-        print("balsa why", file=verbatim(sys.stderr))
-    assert capsys.readouterr() == (f"{first}\nbalsa down\n", "balsa --name two status\nbalsa why\n")
+def test_messages_and_progress_lines_name_the_cluster(capsys):
+    hints.say("run", "`balsa up`", end="")
+    assert capsys.readouterr().out == "run `balsa --name two up`"
+    progress = Progress(out := io.StringIO(), 0, hints.as_typed)
+    progress.say("balsa status")
+    progress.warn("balsa why")
+    assert out.getvalue() == "balsa --name two status\n  ! balsa --name two why\n"
+
+
+def _string_literals(tree: ast.AST):
+    """Yield the text of each string that is not a docstring, with `X` for the fields of an f-string."""
+    for child in ast.iter_child_nodes(tree):
+        if isinstance(child, ast.JoinedStr):
+            yield "".join(part.value if isinstance(part, ast.Constant) else "X" for part in child.values)
+        elif not isinstance(child, ast.Constant):
+            yield from _string_literals(child)
+        elif isinstance(child.value, str) and not isinstance(tree, ast.Expr):
+            yield child.value
+
+
+@pytest.mark.slow
+def test_every_command_in_backticks_in_the_source_gets_the_name():
+    about_one = {command.name for command in COMMANDS if not command.is_global} - {
+        "run",
+        "test-operator",
+        "join",
+    }
+    unnamed = rf"`balsa (?:{'|'.join(about_one)})\b(?! -)(?! serve| certs|`)(?![^`]*--(?:name|all))[^`]*`"
+    bare = rf"`balsa (?:{'|'.join(about_one - {'store'})})(?: -(?![^`]*(?:-name|-all))[^`]*)?`"
+    pattern = re.compile(f"{unnamed}|{bare}")
+    sources = (source for path in source_files() if "`balsa " in (source := path.read_text()))
+    texts = [
+        text for source in sources for text in _string_literals(ast.parse(source)) if pattern.search(text)
+    ]
+    assert len(texts) > 200
+    assert [text for text in texts if pattern.search(hints.as_typed(text))] == []
+
+
+# How many calls of `print` each command has. They print data or the user's own text, which must stay as it is.
+PRINTS_DATA = {
+    "at.py": 1,
+    "bench/__init__.py": 1,
+    "completion.py": 1,
+    "doctor/fix.py": 1,
+    "env.py": 5,
+    "envtest.py": 1,
+    "export.py": 1,
+    "hints.py": 1,
+    "history.py": 1,
+    "image/__init__.py": 1,
+    "image/store.py": 1,
+    "kind.py": 10,
+    "kubeconfig.py": 3,
+    "ls.py": 1,
+    "project_file.py": 1,
+    "revert.py": 2,
+    "snapshot.py": 1,
+    "store/endpoints.py": 1,
+    "store/keys.py": 1,
+    "store/transactions.py": 1,
+    "token.py": 2,
+    "up.py": 1,
+}
+
+
+def test_commands_print_messages_only_through_hints():
+    """A message that went to `print`, or to a Progress without `as_typed`, would suggest the wrong cluster."""
+    folder = ROOT / "tools/balsa_tools/commands"
+    prints = {}
+    for path in folder.rglob("*.py"):
+        calls = [node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Call)]
+        for call in calls:
+            function = getattr(call.func, "id", "")
+            if function.endswith("Progress"):
+                assert ast.unparse(call.args[-1]) == "as_typed", f"{path}:{call.lineno}"
+            elif function == "print":
+                name = str(path.relative_to(folder))
+                prints[name] = prints.get(name, 0) + 1
+    assert prints == PRINTS_DATA, "print a message with `hints.say`"
+
+
+@pytest.mark.parametrize(("name", "program"), [("two", "balsa --name two"), ("", "BALSA_HOME='/a b' balsa")])
+def test_a_command_can_be_tied_to_the_current_cluster(monkeypatch, name, program):
+    monkeypatch.setenv("BALSA_HOME", "/a b")
+    monkeypatch.setattr(selection, "typed_name", name)
+    assert hints.program_for() == program
+    assert hints.as_typed(f"replay: {program} chaos --seed 1") == f"replay: {program} chaos --seed 1"
 
 
 @pytest.mark.parametrize(
@@ -88,5 +170,4 @@ def test_a_command_that_changes_data_names_its_cluster(monkeypatch, text, printe
     monkeypatch.setenv("BALSA_HOME", "/a b")
     monkeypatch.setattr(selection, "typed_name", "")
     assert hints.as_typed(text) == printed
-    assert hints.with_cluster_name(text) == printed
     assert hints.as_typed(printed) == printed

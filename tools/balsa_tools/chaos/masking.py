@@ -20,7 +20,6 @@ from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.gvr import SECRETS
 from balsa_control_plane.client.informer import InformerFactory
 from balsa_launcher.home import Home
-from balsa_launcher.wording import verbatim
 from balsa_tools.evidence import edits
 from balsa_tools.evidence.gather import RECENT_S
 from balsa_tools.evidence.mask import Mask, values_of
@@ -87,4 +86,4 @@ class Relay:
 
     def _print(self, data: bytes) -> None:
         with suppress(BrokenPipeError):
-            print(self._mask(data.decode(errors="replace")), end="", file=verbatim(sys.stderr), flush=True)
+            print(self._mask(data.decode(errors="replace")), end="", file=sys.stderr, flush=True)

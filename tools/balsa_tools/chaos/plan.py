@@ -42,8 +42,8 @@ class Settings:
     single: dict[str, str] = field(default_factory=dict)
     repeated: dict[str, list[str]] = field(default_factory=dict)
 
-    def replay(self, rounds: int) -> str:
-        """Return the command line that repeats this run with so many rounds."""
+    def replay(self, rounds: int, program: str = "balsa") -> str:
+        """Return the command line that repeats this run with so many rounds. `program` may select a cluster."""
         single = {**self.single, "rounds": str(max(rounds, 1))}
         pairs = [(name, value) for name, value in single.items() if name != "minutes"]
         pairs += [(REPEATED[name][0], each) for name, values in self.repeated.items() for each in values]
@@ -52,7 +52,7 @@ class Settings:
         ]
         workload = [shlex.quote(single["workload"])] if single.get("workload") else []
         command = ["--", shlex.join(words.split(single["command"]))] if "command" in single else []
-        return " ".join(["balsa chaos", *workload, *flags, *command])
+        return " ".join([program, "chaos", *workload, *flags, *command])
 
 
 def of(settings: Settings) -> Plan:

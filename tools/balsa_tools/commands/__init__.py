@@ -3,7 +3,7 @@
 A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
 when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
 word meant, `other_tools` translates those of minikube and k3d, and `hints` spells suggested commands for the
-user's shell, which `message_stream` applies to all messages. `start` is what `up` and `run`
+user's shell in every message. `start` is what `up` and `run`
 share, with `preflight` for the machine, `application` for what follows the manifests,
 and `project_file` for the balsa.yaml that `up` finds.
 `selection` and `implied` find the cluster that a user means, and `targets` the processes.
@@ -54,7 +54,6 @@ class Command(NamedTuple):
     finds_own_cluster     It creates or finds its cluster itself, so `implied` does not choose one.
     is_global             It is not about a single cluster, and does not take `--name`.
     works_in_copy         It is allowed in a copy of a project's folder that still links to the original's cluster.
-    prints_data           Its standard output is data, in which no suggested command is rewritten.
     ignores_version_skew  It does not warn if the cluster runs another Balsa version. Both `finds_own_cluster` and
                           `is_global` imply this.
     """
@@ -70,7 +69,6 @@ class Command(NamedTuple):
     is_global: bool = False
     works_in_copy: bool = False
     ignores_version_skew: bool = False
-    prints_data: bool = False
 
     def arguments(self, parser: ArgumentParser) -> None:
         if add := self._import_function(self.add_arguments, "arguments"):
@@ -125,17 +123,15 @@ GROUPS = {
             "env",
             "print environment variables for kubectl and etcdctl",
             ignores_version_skew=True,
-            prints_data=True,
         ),
         Command("status", "show the cluster's processes", needs_present=True),
         Command("why", "diagnose problems in the cluster or in one object"),
-        Command("logs", "print the logs of processes and pods", prints_data=True),
+        Command("logs", "print the logs of processes and pods"),
         Command("dashboard", "show the cluster in the browser", needs_present=True),
         Command(
             "store",
             "use the store's keys, leases, locks and members, as with etcdctl",
             needs_present=True,
-            prints_data=True,
         ),
         Command("image", "build, pull, load and remove container images, or replace one with a command"),
         Command("ls", "list all your clusters", is_global=True, works_in_copy=True),
@@ -188,7 +184,6 @@ GROUPS = {
             "token",
             "print the command that joins another machine to this cluster",
             needs_api=True,
-            prints_data=True,
         ),
         Command("join", "join this machine to an existing cluster", finds_own_cluster=True),
         Command(
@@ -223,11 +218,10 @@ GROUPS = {
     "History and snapshots": (
         # `balsa_tools.cli` runs this one itself, because argparse would take "-10m" for a flag.
         Command("at", "run a read-only command against a past state: balsa at -10m kubectl get pods"),
-        Command("history", "show every change to an object or a namespace", needs_api=True, prints_data=True),
+        Command("history", "show every change to an object or a namespace", needs_api=True),
         Command(
             "revert",
             "return an object to a past state: balsa revert deployment/web --to -10m",
-            prints_data=True,
             needs_present=True,
             needs_api=True,
             announces_cluster=True,

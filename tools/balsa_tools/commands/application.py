@@ -28,7 +28,7 @@ from balsa_launcher.wording import brief, counted, some
 from balsa_node.network.port_mappings import PortMapping
 from balsa_node.proxy.host_ports import TakenPort
 from balsa_tools.application import answers, hindered
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.past import history_text
 
 _WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "apps/v1", "Job": "batch/v1"}
@@ -119,7 +119,7 @@ def print_answers(client: ClusterClient, objects: Sequence[Object], wait_s: floa
 
 def _print_sanitized(lines: Iterable[str]) -> None:
     for line in lines:
-        print(brief(history_text.printable(as_typed(line))))
+        say(brief(history_text.printable(as_typed(line))))
 
 
 def agrees(progress: Progress, is_agreed: bool, lost: str) -> bool:

@@ -10,6 +10,7 @@ from datetime import datetime
 
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.past import command_runner, moment, states
 
 EXAMPLE = "balsa at -10m kubectl get pods -A"
@@ -37,9 +38,9 @@ def main(words: Sequence[str]) -> int:
     command = command_runner.words_of(words[1:], EXAMPLE)
     if list(words[1:]) in ([], ["--"]):
         hint = f"kubectl reads the state of {words[0]} in this shell, and changes nothing. `exit` ends it."
-        print(hint, file=sys.stderr)
+        say(hint, file=sys.stderr)
     home = Home.find()
-    answer = states.serve(home, wanted)
+    answer = states.serve(home, wanted, as_typed)
     variables = command_runner.environment(answer["kubeconfig"], str(home.past / "cache"))
     variables[moment.VARIABLE] = f"{answer['revision']},{wanted.get('time_ms', answer['time_ms'])}"
     os.environ.clear()

@@ -36,7 +36,7 @@ from balsa_tools.chaos.words import BadPlan
 from balsa_tools.choice import stores
 from balsa_tools.commands import selection
 from balsa_tools.commands.chaos_results import Results, print_result
-from balsa_tools.commands.hints import as_typed, with_cluster_name
+from balsa_tools.commands.hints import program_for
 from balsa_tools.commands.parser import complain
 
 SEEDS = 1_000_000  # random seeds stay below this, so that they are short enough to type
@@ -200,10 +200,10 @@ def _checked_lines(outcome: Outcome) -> list[str]:
 def _add_replay(outcome: Outcome, given: Settings, target: Target | None) -> None:
     """Write the commands that repeat a run: the user's own with its seed, and one with all faults and checks."""
     if target is not None:
-        outcome.spelled_out = with_cluster_name(target.settings.replay(len(outcome.rounds)))
+        outcome.spelled_out = target.settings.replay(len(outcome.rounds), program_for())
         if "minutes" in given.single:  # without it, a workload's faults would come in their listed order
             given.single.setdefault("order", "random")
-    outcome.replay = with_cluster_name(given.replay(len(outcome.rounds)))
+    outcome.replay = given.replay(len(outcome.rounds), program_for())
 
 
 def _by_name(entry: Entry, client: ClusterClient) -> Entry:
@@ -308,15 +308,13 @@ def _inject(args: Namespace) -> int:
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader or entry.hosting else sorted(names[: entry.count]), rng)
     if answer := kind.inject(landing := Landing(client, strike, args.holder)):
-        print_result(args, answer[0], list(map(as_typed, answer[1])))
+        print_result(args, *answer)
         return 0
     lease, struck = kind.land(landing)
     is_elsewhere = any(strikes.place_of(client, each, entry.kind)[0] for each in struck if lease)
     remedy = "balsa chaos heal" if is_elsewhere else f"balsa chaos heal {lease}"
     lasting = f" for {strike.for_s:g} s; `{remedy}` ends it sooner" if lease else ""
-    print_result(
-        args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")]
-    )
+    print_result(args, {"id": lease, "struck": struck}, [f"{strike.fault} {', '.join(struck)}{lasting}"])
     return 0
 
 

@@ -17,6 +17,7 @@ from balsa_tools.chaos.consistency import records, summary
 from balsa_tools.chaos.outcome import Outcome
 from balsa_tools.chaos.planned import Plan
 from balsa_tools.chaos.words import BadPlan
+from balsa_tools.commands.hints import say
 from balsa_tools.report import files
 
 
@@ -35,9 +36,7 @@ class Results:
     def say(self, line: str) -> None:
         """Print a line at once, also into a pipe."""
         with suppress(BrokenPipeError):  # the report is still worth writing
-            print(
-                line, file=sys.stderr if self.args.output in output.FOR_PROGRAMS else sys.stdout, flush=True
-            )
+            say(line, file=sys.stderr if self.args.output in output.FOR_PROGRAMS else sys.stdout, flush=True)
 
     def finish(self, outcome: Outcome, lines: list[str], has_report: bool = True) -> int:
         """Write the files, print the lines and what they leave out of the outcome, and return the exit status."""
@@ -64,7 +63,7 @@ def print_result(args: Namespace, document: object, lines: list[str]) -> None:
     if args.output in output.FOR_PROGRAMS:
         output.print_document(document, args.output)
     else:
-        print(*lines, sep="\n")
+        say(*lines, sep="\n")
 
 
 def _choose_path(name: str, mark: re.Pattern[bytes], flag: str) -> Path:
@@ -74,5 +73,5 @@ def _choose_path(name: str, mark: re.Pattern[bytes], flag: str) -> Path:
     except ClusterError as error:
         raise BadPlan(f"the report cannot be written to {wanted}; {flag} FILE names another place") from error
     if why := files.kept(wanted, path):
-        print(why, file=sys.stderr)
+        say(why, file=sys.stderr)
     return path

@@ -27,7 +27,7 @@ from balsa_launcher.lifecycle import power
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.role import Role
 from balsa_launcher.state import instances, spec_file
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 
 EXAMPLES = """\
 examples:
@@ -119,7 +119,7 @@ def _print_instances(home: Home, spec: ClusterSpec, args: Namespace, nodes: dict
     header = ("NAME", "PROVIDER ID", "STATE", "ZONE", "NODE")
     output.print_table([header, *(tuple(row.values()) for row in rows)])
     for part, fault in state.faults.items():
-        print(f"fault: {_describe_fault(part, fault)}")
+        say(f"fault: {_describe_fault(part, fault)}")
 
 
 def _instance_row(name: str, state: str, nodes: dict[str, Any] | None) -> dict[str, str]:
@@ -148,17 +148,17 @@ def _stop_instances(home: Home, spec: ClusterSpec, args: Namespace) -> None:
 
 
 def _start_instances(home: Home, spec: ClusterSpec, args: Namespace) -> None:
-    progress = Progress(sys.stdout, time.monotonic())
+    progress = Progress(sys.stdout, time.monotonic(), as_typed)
     for name in _checked(home, spec, args.nodes):
         if instances.load(home).instances.get(name) == states.DELETED:
             raise ClusterError(f"{name} was removed; `balsa up` brings it back")
         health.guarded(home, partial(power.start, home, spec, name, progress))
         progress.clear()
-        print(f"{name} is on")
+        say(f"{name} is on")
 
 
 def _say(text: str) -> None:
-    print(as_typed(text))
+    say(text)
 
 
 def _local_node_names(spec: ClusterSpec) -> list[str]:
@@ -187,7 +187,7 @@ def _set_cloud_fault(home: Home, _: ClusterSpec, args: Namespace) -> None:
             raise ClusterError("clear takes no --delay and no --error")
         faults = {part: each for part, each in state.faults.items() if args.only and part != args.only}
         instances.save(home, dataclasses.replace(state, faults=faults))
-        print(
+        say(
             *[f"still set: {_describe_fault(part, each)}" for part, each in faults.items()]
             or ["no faults are set"],
             sep="\n",

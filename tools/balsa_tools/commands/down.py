@@ -17,7 +17,7 @@ from balsa_launcher.role import Role
 from balsa_launcher.state import catalog, intents, kubeconfigs, layout, project_link, roster, spec_file
 from balsa_launcher.supervisor import network, store_members
 from balsa_tools.commands import selection
-from balsa_tools.commands.hints import as_typed, home_assignment
+from balsa_tools.commands.hints import as_typed, home_assignment, say
 from balsa_tools.past import server as past_server
 
 
@@ -52,7 +52,7 @@ def run(args: Namespace) -> int:
         return _all(args)
     home = Home.resolve() if args.delete else Home.find()
     if args.delete and (dropped := project_link.drop_foreign(home)):
-        print(f"{dropped}; only the link was deleted")
+        say(f"{dropped}; only the link was deleted")
         return 0
     if args.delete:
         _check_deletable(home)
@@ -66,13 +66,13 @@ def _all(args: Namespace) -> int:
         raise ClusterError("--all and --name cannot be used together")
     homes = [each for each in catalog.homes(Home.find()) if args.delete or each.is_running()]
     if not homes:
-        print("there are no clusters" if args.delete else "no cluster is running")
+        say("there are no clusters" if args.delete else "no cluster is running")
     status = 0
     for home in homes:
         try:
             _stop_and_maybe_delete(home, args)
         except ClusterError as error:
-            print(error_line(sys.stderr, as_typed(str(error), home)), file=sys.stderr)
+            say(error_line(sys.stderr, as_typed(str(error), home)), file=sys.stderr)
             status = 1
     return status
 
@@ -84,7 +84,7 @@ def _stop_and_maybe_delete(home: Home, args: Namespace) -> None:
         servers.delete(
             home,
             spec,
-            Progress(sys.stdout, time.monotonic()),
+            Progress(sys.stdout, time.monotonic(), as_typed),
             is_forced=args.force,
             stop=lambda: _stop_and_report(home, args.now),
             delete_state=lambda others: _delete(home, others),
@@ -117,12 +117,12 @@ def _rescue_members(home: Home) -> None:
 
 
 def _stop_and_report(home: Home, now: bool) -> None:
-    with Progress(sys.stdout, time.monotonic()).during("stopping"):
+    with Progress(sys.stdout, time.monotonic(), as_typed).during("stopping"):
         was_running = stop.stop(home, now)
     past_server.end(home.past)
     if layout.is_removable(home):
         network.clean_leftovers(home)
-    print(f"stopped the cluster in {home.root}" if was_running else f"no cluster is running in {home.root}")
+    say(f"stopped the cluster in {home.root}" if was_running else f"no cluster is running in {home.root}")
 
 
 def _shared_spec(home: Home, is_forced: bool) -> ClusterSpec | None:
@@ -177,11 +177,11 @@ def _delete(home: Home, others: list[str]) -> None:
     _forget_contexts(home)
     rest = f"\nit still exists on {', '.join(others)}" if others else _left_in_etcd(home)
     left = [each for each in layout.remove(home) if each != home.set_aside.name]
-    print(f"deleted the cluster in {home.root}{rest}")
+    say(f"deleted the cluster in {home.root}{rest}")
     if left:
-        print(f"these files do not belong to the cluster and were kept: {', '.join(left)}")
+        say(f"these files do not belong to the cluster and were kept: {', '.join(left)}")
     if home.set_aside.exists():
-        print(
+        say(
             f"{home.set_aside} has data and keys of earlier memberships; remove it when you need none of them"
         )
 
@@ -200,7 +200,7 @@ def _forget_contexts(home: Home) -> None:
         spec = spec_file.load(home)
         changed = kubeconfigs.forget(home, spec, os.environ) if spec else []
     except ClusterError as error:
-        print(as_typed(f"note: {error}"))
+        say(f"note: {error}")
         return
     for path in changed:
-        print(f"removed the cluster from {path}")
+        say(f"removed the cluster from {path}")

@@ -19,7 +19,7 @@ from balsa_launcher.store_access import StoreAccess
 from balsa_tools import store_variables
 from balsa_tools.choice import stores
 from balsa_tools.commands import selection
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import say
 from balsa_tools.past import moment
 
 STORE_COMMANDS = ("status", "snapshot")
@@ -81,7 +81,7 @@ def lead_to_own_store(words: list[str]) -> None:
 def _mention_if_stopped(home: Home, spec: ClusterSpec) -> None:
     """Explain the refused connections that will follow. Members on other machines may still answer."""
     if not spec.etcd_servers and not home.is_running():
-        print(as_typed(f"note: no cluster is running in {home.root}; `balsa up` starts it"), file=sys.stderr)
+        say(f"note: no cluster is running in {home.root}; `balsa up` starts it", file=sys.stderr)
 
 
 def _member_flags(words: list[str]) -> list[str]:

@@ -29,7 +29,7 @@ from balsa_launcher.lifecycle import crash_loop
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import layout, spec_file
 from balsa_node.agent import ended_logs
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.evidence import exported_secrets
 from balsa_tools.evidence.masked_objects import ObjectMask
 from balsa_tools.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
@@ -53,15 +53,15 @@ def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
     if args.directory == Path("kubeconfig"):
         note = "note: this exports logs; kind's `export kubeconfig` is `balsa kubeconfig --merge`"
-        print(as_typed(note), file=sys.stderr)
-    with Progress(sys.stdout, time.monotonic()).during("exporting"):
+        say(note, file=sys.stderr)
+    with Progress(sys.stdout, time.monotonic(), as_typed).during("exporting"):
         complaint = export(home, args.directory)
     if complaint:
         raise ClusterError(
             f"wrote logs and the journal to {args.directory}, but not all objects: {complaint}"
         )
     what = "logs" if spec.is_store_only else "logs, events, objects and the journal"
-    print(f"wrote {what} to {args.directory}")
+    say(f"wrote {what} to {args.directory}")
     return 0
 
 
@@ -82,7 +82,7 @@ def export(home: Home, directory: Path) -> str:
 
             def note(path: Path) -> Path:
                 if path not in written and path.is_file():
-                    print(f"{path} was there already, and is now {keep_as_previous(path)}", file=sys.stderr)
+                    say(f"{path} was there already, and is now {keep_as_previous(path)}", file=sys.stderr)
                 written.add(path)
                 print(path.relative_to(directory), file=contents)
                 return path

@@ -12,6 +12,7 @@ import shutil
 import sys
 from functools import cache, partial
 from pathlib import Path
+from typing import TextIO
 
 from balsa_base.program import manual
 from balsa_launcher.errors import ClusterError
@@ -36,6 +37,15 @@ _ASSIGNED = rf"({HOME_VARIABLE}|{NAME_VARIABLE})=('[^']*'|\S)* $"
 _NOT_ABOUT_THIS_CLUSTER = (*selection.ABOUT_ALL, "run", "test-operator", "join")
 
 
+def say(
+    *messages: object, sep: str = " ", end: str = "\n", file: TextIO | None = None, flush: bool = False
+) -> None:
+    """Print a message, with its suggested commands spelled by `as_typed`. Commands use `print` only for data."""
+    text = sep.join(map(str, messages))
+    has_hints = "balsa " in text or "kubectl " in text or ".md" in text  # spares most commands the patterns
+    print(as_typed(text) if has_hints else text, end=end, file=file, flush=flush)
+
+
 def as_typed(text: str, about: Home | None = None) -> str:
     """Rewrite each `balsa COMMAND` in a message so that it works in the user's shell: with the program's path
     if it is not on the PATH, and with the flag that names the current cluster if that is needed. An installed
@@ -46,67 +56,63 @@ def as_typed(text: str, about: Home | None = None) -> str:
 
     The user's own text stays as it is: a value in quotation marks, and a line of a log after `| `. Rewriting a
     message twice changes nothing more. Pass `about` if the message is about another cluster."""
-    return _rewritten(text, about, is_spelled=True)
 
-
-def with_cluster_name(text: str) -> str:
-    """Rewrite a message with `as_typed` if the user has named a cluster. Otherwise rewrite only the commands that
-    change data."""
-    return _rewritten(text, None, is_spelled=bool(selection.chosen_name()))
-
-
-def _rewritten(text: str, about: Home | None, *, is_spelled: bool) -> str:
-    def rewritten(line: str) -> str:
-        line = re.sub(
-            _NAMED, partial(_spelled, about, is_spelled), manual.located(line) if is_spelled else line
-        )
+    def spelled(line: str) -> str:
+        line = re.sub(_NAMED, partial(_spelled, about), manual.located(line))
         return re.sub(CHANGING_KUBECTL, partial(_with_kubeconfig, about), line)
 
-    return "\n".join(line if re.match(_QUOTED_LINE, line) else rewritten(line) for line in text.split("\n"))
+    return "\n".join(line if re.match(_QUOTED_LINE, line) else spelled(line) for line in text.split("\n"))
 
 
-def _spelled(about: Home | None, is_spelled: bool, found: re.Match[str]) -> str:
-    before, arguments = found.string[: found.start()], _arguments(found)
-    changes_data = any(re.match(_CHANGING_BALSA, each) for each in _chained(found))
-    if _is_quoted(found) or not (is_spelled or changes_data):
-        return found[0]
+def program_for(about: Home | None = None) -> str:
+    """Return the beginning of a `balsa` command that means this cluster, or else the current one, in any shell."""
+    if name := about.name if about else selection.chosen_name():
+        return f"{program()} --name {shlex.quote(name)}"
+    if (home := about or _current()) is None:
+        return program()
+    return program_for(home) if home.name else f"{home_assignment(home)} {program()}"
+
+
+def _spelled(about: Home | None, command: re.Match[str]) -> str:
+    if _is_quoted(command):
+        return command[0]
+    before = command.string[: command.start()]
+    arguments = _arguments(command)
     names_its_own = re.search(_ASSIGNED, before) or re.search(_OWN_SELECTION, arguments)
     if names_its_own or not _is_about_a_cluster(arguments.split()):
         return program()
-    name = about.name if about else selection.chosen_name()
-    if changes_data and not name and (home := about or _current()):
-        if not home.name:
-            return f"{home_assignment(home)} {program()}"
-        name = home.name
-    return f"{program()} --name {shlex.quote(name)}" if name else program()
+    is_named = about.name if about else selection.chosen_name()
+    changes_data = any(re.match(_CHANGING_BALSA, chained) for chained in _chained(command))
+    return program_for(about) if is_named or changes_data else program()
 
 
-def _with_kubeconfig(about: Home | None, found: re.Match[str]) -> str:
-    names_its_own = re.search(r" --(kubeconfig|context)\b", _arguments(found))
-    if _is_quoted(found) or names_its_own or (home := about or _current()) is None:
-        return found[0]
+def _with_kubeconfig(about: Home | None, match: re.Match[str]) -> str:
+    names_its_own = re.search(r" --(kubeconfig|context)\b", _arguments(match))
+    if _is_quoted(match) or names_its_own or (home := about or _current()) is None:
+        return match[0]
     return kubectl_for(home.kubeconfig)
 
 
-def _arguments(found: re.Match[str]) -> str:
-    return re.split(_END_OF_COMMAND, found.string[found.end() :], maxsplit=1)[0]
+def _arguments(match: re.Match[str]) -> str:
+    return re.split(_END_OF_COMMAND, match.string[match.end() :], maxsplit=1)[0]
 
 
-def _chained(found: re.Match[str]) -> list[str]:
+def _chained(match: re.Match[str]) -> list[str]:
     """Return the arguments of this `balsa` command, and of those that `&&` joins to it. If one of them changes
     data, all have to mean the same cluster: a `save` must not save another one than a `down` deletes."""
     chains: list[list[re.Match[str]]] = []
-    for command in re.finditer(_NAMED, found.string):
-        between = found.string[chains[-1][-1].end() : command.start()] if chains else ""
+    for command in re.finditer(_NAMED, match.string):
+        between = match.string[chains[-1][-1].end() : command.start()] if chains else ""
         if not re.fullmatch(r"[^`;]*&& ", between):
             chains.append([])
         chains[-1].append(command)
-    own = next(chain for chain in chains if any(each.start() == found.start() for each in chain))
+    own = next(chain for chain in chains if any(link.start() == match.start() for link in chain))
     return list(map(_arguments, own))
 
 
-def _is_quoted(found: re.Match[str]) -> bool:
-    before, after = found.string[: found.start()], found.string[found.end() :]
+def _is_quoted(match: re.Match[str]) -> bool:
+    before = match.string[: match.start()]
+    after = match.string[match.end() :]
     return bool(re.search(_OPEN_QUOTE, before) and re.search(_CLOSING_QUOTE, after))
 
 
@@ -127,8 +133,8 @@ def _is_about_a_cluster(words: list[str]) -> bool:
 def program() -> str:
     """Return `balsa` if the shell finds this installation under that name, else its path."""
     script = Path(sys.executable).with_name("balsa")
-    found = shutil.which("balsa")
-    if not script.exists() or (found and Path(found).samefile(script)):
+    on_path = shutil.which("balsa")
+    if not script.exists() or (on_path and Path(on_path).samefile(script)):
         return "balsa"
     here = Path.cwd()
     shown = script.relative_to(here) if script.is_relative_to(here) else script

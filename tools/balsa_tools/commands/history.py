@@ -13,6 +13,7 @@ from balsa_control_plane.journal import BadJournal, Change, Journal, Moment, Ref
 from balsa_control_plane.journal.journal import NOW, START
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
+from balsa_tools.commands.hints import as_typed
 from balsa_tools.past import history_text, journals, kinds, moment, source
 from balsa_tools.past.change_filter import ChangeFilter, differences
 
@@ -47,7 +48,7 @@ def run(args: Namespace) -> int:
     home = Home.find()
     if args.follow:
         moment.require_present("history --follow")
-    journal = journals.up_to_date(home)
+    journal = journals.up_to_date(home, as_typed)
     namespace = "" if args.all_namespaces else args.namespace or source.default_namespace(home)
     try:
         for path in journal.unreadable() if journal.begins() else ():

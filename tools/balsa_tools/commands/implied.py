@@ -13,7 +13,7 @@ from balsa_launcher.state import catalog, project
 from balsa_tools.choice import clusters
 from balsa_tools.choice.clusters import Purpose
 from balsa_tools.commands import COMMANDS, selection
-from balsa_tools.commands.hints import as_typed, home_assignment
+from balsa_tools.commands.hints import home_assignment, say
 
 _MAKING = {command.name for command in COMMANDS if command.finds_own_cluster}
 _CHANGING = {command.name for command in COMMANDS if command.announces_cluster}
@@ -95,4 +95,4 @@ def _mention_started_here() -> None:
 
 
 def _print_to_stderr(text: str) -> None:
-    print(as_typed(text), file=sys.stderr)
+    say(text, file=sys.stderr)

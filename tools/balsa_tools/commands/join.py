@@ -25,7 +25,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.role import Role
 from balsa_launcher.state import kubeconfigs, spec_file
 from balsa_launcher.supervisor import fork
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 
 LABEL = r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?"
 
@@ -107,7 +107,7 @@ def run(args: Namespace) -> int:
     def enable() -> None:
         of_autostart.append(autostart.BY_HAND if args.no_autostart else autostart.enable(home))
 
-    progress = Progress(sys.stdout, began)
+    progress = Progress(sys.stdout, began, as_typed)
     with launch.interrupted_by_signals():
         if args.control_plane:
             from balsa_launcher.machines import servers
@@ -116,11 +116,11 @@ def run(args: Namespace) -> int:
         else:
             (join.rejoin if args.rejoin else join.join)(home, wanted, progress, enable)
     role = "the control-plane machine" if args.control_plane else "the node"
-    print(f"this machine is {role} {wanted.name} after {time.monotonic() - began:.1f} s")
+    say(f"this machine is {role} {wanted.name} after {time.monotonic() - began:.1f} s")
     if args.control_plane and (spec := spec_file.load(home)) is not None:
-        print(as_typed(machine_status.verdict(machine_status.survey(ClusterClient(home, spec)))))
-        print(f"for kubectl: export KUBECONFIG={shlex.quote(str(home.kubeconfig))}")
-    print(as_typed(of_autostart[0]))
+        say(machine_status.verdict(machine_status.survey(ClusterClient(home, spec))))
+        say(f"for kubectl: export KUBECONFIG={shlex.quote(str(home.kubeconfig))}")
+    say(of_autostart[0])
     return 0
 
 
@@ -168,7 +168,7 @@ def leave(args: Namespace) -> int:
         return _remove_lost(args.machine)
     if intents.is_deleting(home):  # the cluster was told before the deletion began
         member.forget(home)
-        print(f"this machine has left the cluster, and {home.root} is tidied up")
+        say(f"this machine has left the cluster, and {home.root} is tidied up")
         return 0
     spec = servers.own_spec(home)
     if spec is None and home.role() is not Role.WORKER and intents.Join.read(home) is None:
@@ -183,7 +183,7 @@ def leave(args: Namespace) -> int:
         )
     if spec is not None:
         return _leave_as_server(home, spec, args.force)
-    with Progress(sys.stdout, time.monotonic()).during("leaving"):
+    with Progress(sys.stdout, time.monotonic(), as_typed).during("leaving"):
         stop.stop(home)
         with suppress(ClusterError):  # damaged files must not prevent leaving
             has_left = member.resign_unfinished(home)
@@ -192,9 +192,9 @@ def leave(args: Namespace) -> int:
             has_left = member.resign(member.config_of(home), name)
     autostart.disable(home)
     member.forget(home)
-    print(f"this machine has left the cluster, and {home.root} is tidied up")
+    say(f"this machine has left the cluster, and {home.root} is tidied up")
     if not has_left:
-        print(f"the cluster could not be told, so delete the Node {name} there")
+        say(f"the cluster could not be told, so delete the Node {name} there")
     return 0
 
 
@@ -207,16 +207,16 @@ def _leave_as_server(home: Home, spec: ClusterSpec, is_forced: bool) -> int:
         kubeconfigs.forget(home, spec, os.environ)
         member.forget(home)
 
-    (progress := Progress(sys.stdout, time.monotonic())).waiting("leaving")
+    (progress := Progress(sys.stdout, time.monotonic(), as_typed)).waiting("leaving")
     try:
         has_left = servers.leave(
             home, spec, is_forced=is_forced, progress=progress, delete_state=delete_state
         )
     finally:
         progress.clear()
-    print(f"this machine has left the cluster, and {home.root} is tidied up")
+    say(f"this machine has left the cluster, and {home.root} is tidied up")
     if not has_left:
-        print(f"the cluster could not be told; there, type: balsa leave {spec.own_server().name}")
+        say(f"the cluster could not be told; there, type: balsa leave {spec.own_server().name}")
     return 0
 
 
@@ -233,7 +233,7 @@ def _remove_lost(name: str) -> int:
         )
     health.require(home)
     servers.remove_lost(ClusterClient(home, spec), lost, ApiClient(KubeConfig.load(home.admin)))
-    print(f"{lost.name} is removed from the cluster, with its nodes; the keys on its disk stay valid")
+    say(f"{lost.name} is removed from the cluster, with its nodes; the keys on its disk stay valid")
     return 0
 
 
@@ -242,14 +242,14 @@ def up(home: Home) -> int:
     fork.import_aiohttp()
     from balsa_launcher.machines import member
 
-    progress = ExplainingProgress(sys.stdout, time.monotonic(), home)
+    progress = ExplainingProgress(sys.stdout, time.monotonic(), home, as_typed)
     upgrade.upgrade(home, time.monotonic(), progress)
     progress.say(f"starting the node in {home.root}")
     if (why := member.start(home, progress)) == member.REMOVED:
         stop.stop(home)
         raise ClusterError(why)
     if why:
-        progress.warn(as_typed(f"{why}; the node keeps trying"))
+        progress.warn(f"{why}; the node keeps trying")
     return 0
 
 

@@ -26,7 +26,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import catalog, kubeconfigs
 from balsa_node.images.errors import ImagesError
 from balsa_tools.commands import selection
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.kind import clusters, command_line, contexts, engine, usage
 from balsa_tools.kind.clusters import Cluster
 from balsa_tools.kind.command_line import DEFAULT_NAME, Invocation, quoted
@@ -59,7 +59,7 @@ class _Call:
         return str(self.typed.flags.get("name", implied))
 
     def say(self, text: str) -> None:
-        print(as_typed(text), file=self.log, flush=True)
+        say(text, file=self.log, flush=True)
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -83,7 +83,7 @@ def main(words: Sequence[str]) -> int:
     except BrokenPipeError:  # as in `kind get clusters | grep -q NAME`
         sys.stderr.close()
     except (ClusterError, CertsError, ImagesError, OSError) as error:
-        print(f"ERROR: {as_typed(str(error))}", file=log)
+        say(f"ERROR: {error}", file=log)
         return EXIT_INTERRUPTED if isinstance(error, Interrupted) else 1
     return 0
 
@@ -134,7 +134,7 @@ def _start(call: _Call, home: Home, chosen: dict[str, object]) -> None:
     from balsa_tools.commands import application
     from balsa_tools.kind import placeholders
 
-    progress, request = Progress(call.log, time.monotonic()), ChangeRequest(chosen)
+    progress, request = Progress(call.log, time.monotonic(), as_typed), ChangeRequest(chosen)
     unfinished.finish_deletion(home, progress)
     application.check_ports(None, up.specification(home, request), progress)
     up.up(home, request, progress=progress)

@@ -18,6 +18,7 @@ from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
 from balsa_launcher.state import kubeconfigs, pki, spec_file
+from balsa_tools.commands.hints import say
 
 USUAL_S, LONGEST_S = 30 * 86400, 3650 * 86400
 
@@ -66,9 +67,9 @@ def run(args: Namespace) -> int:
     if args.merge:
         path = kubeconfigs.target(home, os.environ)
         before, now = kubeconfigs.merge(home, spec, path), kubeconfigs.context_name(home, spec)
-        print(f"the current context in {path} is {now}")
+        say(f"the current context in {path} is {now}")
         if before and before != now:
-            print(f"to switch back: kubectl config use-context {shlex.quote(before)}")
+            say(f"to switch back: kubectl config use-context {shlex.quote(before)}")
     elif args.content:
         print(home.kubeconfig.read_text(), end="")
     else:
@@ -86,12 +87,10 @@ def _print_guest_kubeconfig(home: Home, spec: ClusterSpec, args: Namespace) -> i
     )
     print(yaml_text.dump(config.document(kubeconfigs.context_name(home, spec), args.user)), end="")
     kind = f"rolebinding -n {namespace}" if namespace else "clusterrolebinding"
-    print(
-        f"# {args.user} has the role {role} until {meta.rfc3339(time.time() + lifetime_s)}", file=sys.stderr
-    )
-    print(f"# this ends it sooner: kubectl delete {kind} {binding}", file=sys.stderr)
+    say(f"# {args.user} has the role {role} until {meta.rfc3339(time.time() + lifetime_s)}", file=sys.stderr)
+    say(f"# this ends it sooner: kubectl delete {kind} {binding}", file=sys.stderr)
     if not spec.listen:
-        print(
+        say(
             "# it works on this machine only, since the cluster was started without --listen", file=sys.stderr
         )
     return 0

@@ -18,7 +18,7 @@ from balsa_launcher.state import spec_file
 from balsa_launcher.wording import counted
 from balsa_tools.chaos.lost_node import KIND, LostNodes
 from balsa_tools.commands import targets
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import say
 
 
 def run(args: Namespace) -> int:
@@ -29,7 +29,7 @@ def run(args: Namespace) -> int:
     names = _nodes(client, args.target)
     if args.wait is False:
         _lose(client, names, args.for_s, None)
-        print(f"  {_way_back(names)}")
+        say(f"  {_way_back(names)}")
         return 0
     if refusal := store_refusal.find(home):
         raise ClusterError(f"no pod could move, so no node was lost. {refusal}")
@@ -87,13 +87,13 @@ def _lose(client: ClusterClient, names: Sequence[str], for_s: float | None, repo
         control.call(client.home, request)
         pods = counted(report.pod_count(name), "pod") if report else "its pods"
         lasting = f" for {for_s:g} s" if for_s else ""
-        print(f"killed {name}{lasting}, with its network and {pods}", flush=True)
+        say(f"killed {name}{lasting}, with its network and {pods}", flush=True)
 
 
 def _way_back(names: Sequence[str]) -> str:
     nodes = "the node" if len(names) == 1 else "the nodes"
-    return as_typed(f"`balsa resume {' '.join(names)}` brings {nodes} back")
+    return f"`balsa resume {' '.join(names)}` brings {nodes} back"
 
 
 def _say(line: str) -> None:
-    print(f"  {as_typed(line)}", flush=True)
+    say(f"  {line}", flush=True)

@@ -14,7 +14,7 @@ from balsa_launcher import health
 from balsa_launcher.errors import ClusterError, NotRunning
 from balsa_launcher.home import Home
 from balsa_launcher.state import catalog, kubeconfigs, project_link, spec_file
-from balsa_tools.commands.hints import as_typed, home_assignment
+from balsa_tools.commands.hints import as_typed, home_assignment, say
 
 COLUMNS = ("name", "state", "nodes", "context", "server", "directory")
 
@@ -33,7 +33,7 @@ def run(args: Namespace) -> int:
     elif rows:
         _print_table(rows)
     else:
-        print(as_typed("there are no clusters; `balsa up` starts one"), file=sys.stderr)
+        say("there are no clusters; `balsa up` starts one", file=sys.stderr)
     return 0
 
 
@@ -78,4 +78,4 @@ def _print_table(rows: list[dict[str, Any]]) -> None:
     for row in rows:
         if row["problem"]:
             problem = as_typed(row["problem"], Home(Path(row["directory"])))
-            print(f"{row['name'] or row['directory']}: {problem}", file=sys.stderr)
+            say(f"{row['name'] or row['directory']}: {problem}", file=sys.stderr)

@@ -20,6 +20,7 @@ from balsa_launcher.supervisor import fork
 from balsa_store.backup import snapshot_file
 from balsa_store.bbolt.pages import META_BYTES, BadFile, Meta
 from balsa_store.bbolt.reader import PAGE_SIZES
+from balsa_tools.commands.hints import say
 from balsa_tools.past import command_runner, journals, server
 from balsa_tools.saved import file as saved_file
 
@@ -152,7 +153,7 @@ def _values(path: Path, directory: Path) -> Path | None:
         state = own.decode(path.read_bytes())
     except ValueError as error:
         raise ClusterError(f"the snapshot {path} {error}") from error
-    print("note: `balsa snapshot` records no Nodes, Leases and Events", file=sys.stderr)
+    say("note: `balsa snapshot` records no Nodes, Leases and Events", file=sys.stderr)
     unpacked = directory / "values" / path.name
     unpacked.parent.mkdir()
     unpacked.write_bytes(msgspec.msgpack.encode([state.revision, dict(state.values)]))
@@ -163,12 +164,12 @@ def _say(args: Namespace, answer: server.Message, shell: bool) -> None:
     """Print to standard error which APIs the opened snapshot lacks, and with `shell` how to use and leave the
     shell that reads it."""
     if answer["left_out"]:
-        print(
+        say(
             f"note: not in a snapshot: {', '.join(answer['left_out'])} (served by other servers)",
             file=sys.stderr,
         )
     if shell:
-        print(
+        say(
             f"kubectl reads {args.snapshot} in this shell, and changes nothing. `exit` ends it.",
             file=sys.stderr,
         )

@@ -19,8 +19,8 @@ from balsa_launcher.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, N
 from balsa_launcher.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
 from balsa_launcher.state import git, project_link
 from balsa_tools import commands
-from balsa_tools.commands import COMPONENT_NAMES, message_stream, other_tools, selection, suggestions
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands import COMPONENT_NAMES, other_tools, selection, suggestions
+from balsa_tools.commands.hints import as_typed, say
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
 _WORKING_IN_A_COPY = {command.name for command in commands.COMMANDS if command.works_in_copy}
@@ -38,7 +38,7 @@ def run(words: list[str]) -> int:
     """Parse a command line of `balsa`, run its subcommand or component, print any error, and return the exit
     status; see `balsa_tools.cli`."""
     if advice := other_tools.advice(words):
-        print(f"balsa: error: there is no such command; {as_typed(advice)}", file=sys.stderr)
+        say(f"balsa: error: there is no such command; {advice}", file=sys.stderr)
         sys.exit(2)
     words = suggestions.with_store_action_first(words)
     if words and _is_component(*words[:2]):
@@ -46,17 +46,11 @@ def run(words: list[str]) -> int:
         from balsa_tools.commands import env
 
         env.lead_to_own_store(words)
-        if words[1:2] not in ([each] for each in env.STORE_COMMANDS):
-            return load(words[0])(words[1:])
-        with message_stream.naming_cluster(prints_data=True):
-            return load(words[0])(words[1:])
+        return load(words[0])(words[1:])
     args = _parse(words)
-    command = _BY_NAME[args.command_name]
-    is_document = getattr(args, "output", None) in ("json", "yaml") or getattr(args, "schema", False)
-    if command.is_global:
+    if _BY_NAME[args.command_name].is_global:
         selection.exported_name = ""  # Its suggestions are about other clusters too.
-    with message_stream.naming_cluster(prints_data=is_document or command.prints_data):
-        return _run_command(args)
+    return _run_command(args)
 
 
 def _is_component(word: str, following: str = "") -> bool:
@@ -127,7 +121,7 @@ def _note_refusal(args: argparse.Namespace, printed: str) -> None:
         else:  # An error message has this cause already.
             note = "" if printed else health.trouble(Home.find(), api=False)
         if note:
-            print(as_typed(f"note: {note}"), file=sys.stderr)
+            say(f"note: {note}", file=sys.stderr)
 
 
 def _fail(text: str, error: Exception) -> int:
@@ -142,7 +136,7 @@ def _fail(text: str, error: Exception) -> int:
         notes = [shortages.describe(kind)]
     complain(text)
     for each in notes:
-        print(f"note: {each}", file=sys.stderr)
+        say(f"note: {each}", file=sys.stderr)
     return 1
 
 
@@ -178,14 +172,14 @@ def _warn_of_other_code(command: str) -> None:
         is_too_old = old_releases.is_too_old(status)
         how = old_releases.REMEDY if is_too_old else "`balsa up` upgrades it while its pods run on"
         text = f"warning: the cluster runs another version of Balsa than this command; {how}"
-        print(as_typed(text), file=sys.stderr)
+        say(text, file=sys.stderr)
 
 
 def complain(text: str) -> None:
     """Print an error message to standard error, as the line `balsa: …`."""
     from balsa_launcher.lifecycle.progress import error_line
 
-    print(error_line(sys.stderr, as_typed(redacted(text))), file=sys.stderr)
+    say(error_line(sys.stderr, redacted(text)), file=sys.stderr)
 
 
 def _other_clusters() -> str:

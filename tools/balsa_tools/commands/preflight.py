@@ -21,7 +21,6 @@ from balsa_launcher.supervisor import network
 from balsa_launcher.wording import some
 from balsa_node.images.interface import PullMode
 from balsa_node.images.reference import HOST_IMAGE
-from balsa_tools.commands.hints import as_typed
 
 _WITHOUT_NAMESPACES = (
     f"Until then pods can run only this machine's programs, for example with the image {HOST_IMAGE}.",
@@ -102,4 +101,4 @@ def _runs_in_namespaces(home: Home) -> bool:
 
 def _warn(lines: Sequence[str], progress: Progress) -> None:
     if lines:
-        progress.warn(as_typed("\n    ".join(lines)))
+        progress.warn("\n    ".join(lines))

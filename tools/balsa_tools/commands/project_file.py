@@ -16,7 +16,7 @@ from balsa_launcher.cluster_file.description import Description
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import DEFAULT_NAME, HOME_VARIABLE, NAME_VARIABLE, Home
 from balsa_launcher.state import project, project_link, spec_file
-from balsa_tools.commands.hints import as_typed, home_assignment
+from balsa_tools.commands.hints import home_assignment, say
 
 
 def find() -> Path | None:
@@ -34,11 +34,11 @@ def find() -> Path | None:
         if not is_chosen:
             without = f"to start it as it is: {home_assignment(home)} balsa up"
             raise ClusterError(f"the cluster in {home.root} was made without {shown}; {hint}; {without}")
-        print(as_typed(f"{shown} is not read, because this cluster was made without it; {hint}"))
+        say(f"{shown} is not read, because this cluster was made without it; {hint}")
         return None
     if not is_chosen and home.root != Home.resolve().root:
         os.environ |= {NAME_VARIABLE: home.name} if home.name else {HOME_VARIABLE: str(home.root)}
-    print(f"using {shown}")
+    say(f"using {shown}")
     return shown
 
 

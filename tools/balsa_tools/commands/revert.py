@@ -21,6 +21,7 @@ from balsa_launcher import health
 from balsa_launcher.client import ApiClient, Refused
 from balsa_launcher.errors import ClusterError, Unavailable
 from balsa_launcher.state import spec_file
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.past import contents, history_text, journals, kinds, moment, revert, source
 from balsa_tools.why import lookup
 
@@ -51,7 +52,7 @@ def run(args: Namespace) -> int:
     wanted = Moment(**moment.typed(args.to))
     home, _ = spec_file.existing()
     health.require(home)
-    journal = journals.up_to_date(home)
+    journal = journals.up_to_date(home, as_typed)
     try:
         target = kinds.reference(args.target, args.namespace or source.default_namespace(home), journal)
         past = _as_it_was(journal, target, wanted)
@@ -132,7 +133,7 @@ def _revert_all(api: ApiClient, namespace: str, inside: list[tuple[Reference, Pa
             failed, lines = failed + 1, [str(error)]
         for line in lines:
             print(history_text.printable(line), flush=True)
-    print("note: controllers make their pods again, and objects that were created since then stay")
+    say("note: controllers make their pods again, and objects that were created since then stay")
     if failed:
         raise ClusterError(
             f"{failed} of the {len(inside)} objects in the namespace {namespace} were not reverted"

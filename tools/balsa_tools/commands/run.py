@@ -27,6 +27,7 @@ from balsa_launcher.supervisor import network, owner
 from balsa_tools import store_variables
 from balsa_tools.commands import env, export, selection, start
 from balsa_tools.commands import up as up_command
+from balsa_tools.commands.hints import say
 from balsa_tools.past.command_runner import OF_ANOTHER_CLUSTER
 
 EXAMPLE = "balsa run -- go test ./..."
@@ -54,13 +55,13 @@ def run(args: Namespace) -> int:
     if not words:
         raise ClusterError(f"no command is given; example: {EXAMPLE}")
     if shutil.which(words[0]) is None:
-        print(f"balsa: cannot find the command {words[0]!r}", file=sys.stderr)
+        say(f"balsa: cannot find the command {words[0]!r}", file=sys.stderr)
         return NOT_FOUND
     with temporary_cluster(args, {}) as (home, variables):
         status = _wait_for(words, variables)
         if status and args.artifacts:
             export.export(home, args.artifacts)
-            print(f"balsa: the cluster's logs, events and objects are in {args.artifacts}", file=sys.stderr)
+            say(f"balsa: the cluster's logs, events and objects are in {args.artifacts}", file=sys.stderr)
     return status
 
 
@@ -79,7 +80,7 @@ def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tup
             request = start.with_saved(request, home, args.saved)
             owner.choose(home, os.getpid())
             start.start(home, request, described, exec_=args.exec, wait_s=args.wait)
-            print(f"the cluster is ready after {time.monotonic() - began:.1f} s")
+            say(f"the cluster is ready after {time.monotonic() - began:.1f} s")
         spec = spec_file.load(home)
         assert spec is not None  # a cluster that has started has a specification
         inherited = {name: value for name, value in os.environ.items() if name not in OF_ANOTHER_CLUSTER}

@@ -14,6 +14,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file
 from balsa_launcher.wording import counted, mib
 from balsa_tools.commands import hints
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.saved import save
 
 
@@ -27,7 +28,7 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
-    progress = Progress(sys.stdout, time.monotonic())
+    progress = Progress(sys.stdout, time.monotonic(), as_typed)
     try:
         with launch.interrupted_by_signals():
             summary = save.save(home, spec, args.file, progress)
@@ -40,7 +41,7 @@ def run(args: Namespace) -> int:
         content = summary.own_data or "an empty store"
     elif summary.own_data:
         content += f", {summary.own_data}"
-    print(f"saved {content} in {args.file} ({mib(args.file.stat().st_size)})")
+    say(f"saved {content} in {args.file} ({mib(args.file.stat().st_size)})")
     if summary.previous:
         progress.warn(
             f"the file that had this name is no earlier state of this cluster, and is now {summary.previous}"
@@ -52,5 +53,5 @@ def run(args: Namespace) -> int:
         progress.warn(f"the file holds {' and '.join(confidential)}, and nothing in it is encrypted")
     for each in summary.left_out:
         progress.warn(f"not in the file: {each}")
-    print(f"to start a copy: {hints.program()} up --name copy --from {shlex.quote(str(args.file))}")
+    say(f"to start a copy: {hints.program()} up --name copy --from {shlex.quote(str(args.file))}")
     return 0

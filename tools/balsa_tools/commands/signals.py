@@ -23,7 +23,7 @@ from balsa_launcher.health import absences, helper_processes
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
 from balsa_tools.commands import targets
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import say
 
 _FAULTS = {"SIGKILL": "kill", "SIGTERM": "kill", "SIGSTOP": "pause"}
 _DONE = {"SIGKILL": "killed", "SIGTERM": "terminated", "SIGSTOP": "paused", "SIGCONT": "resumed"}
@@ -110,17 +110,17 @@ def _make_signal_command(default_signal: str) -> Callable[[Namespace], int]:
 
         def strike() -> None:
             for name in names:
-                print(_signal(client, name, rows.get(name), signal_name, for_s), flush=True)
+                say(_signal(client, name, rows.get(name), signal_name, for_s), flush=True)
             for name, pid in helpers.items():
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.Signals[signal_name])
                     if signal_name == "SIGTERM":  # A paused process cannot handle it.
                         os.kill(pid, signal.SIGCONT)
-                print(f"{_DONE[signal_name]} {name}{_pid_suffix(pid)}", flush=True)
+                say(f"{_DONE[signal_name]} {name}{_pid_suffix(pid)}", flush=True)
             if is_kill and (
                 nodes := [name for name in names if name in rows and rows[name]["component"] == "node"]
             ):
-                print(as_typed(_only_agents(nodes)), flush=True)
+                say(_only_agents(nodes), flush=True)
 
         wait = getattr(args, "wait", False)
         if wait and with_supervisor and signal_name == "SIGSTOP":
@@ -200,7 +200,7 @@ def _strike_and_tell(
     else:
         lines, is_over = asyncio.run(aftermath.follow(strike, _WAIT_S))
     for line in lines:
-        print(f"  {as_typed(line)}")
+        say(f"  {line}")
     return 1 if is_asked and not is_over else 0
 
 

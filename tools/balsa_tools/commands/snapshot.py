@@ -38,7 +38,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file, unfinished_restore
 from balsa_launcher.wording import counted
 from balsa_store.client.errors import StoreError
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.commands.parser import version
 from balsa_tools.snapshots import DEFAULT_NAME, snapshot_file
 from balsa_tools.snapshots.plan import Plan
@@ -95,7 +95,7 @@ def run_snapshot(args: Namespace) -> int:
     if unfinished_restore.snapshot(home) in (args.name, f"{args.name}~"):
         raise ClusterError(f"this would replace the only whole copy: {unfinished_restore.warning(home)}")
     if mixture := unfinished_restore.warning(home):
-        print(as_typed(f"warning: {mixture}"), file=sys.stderr)
+        say(f"warning: {mixture}", file=sys.stderr)
     state = health.guarded(home, lambda: with_states(home, spec, States.take), api=False)
     path = home.snapshots / _validate_snapshot_name(args.name)
     if replaces := path.exists():
@@ -105,11 +105,11 @@ def run_snapshot(args: Namespace) -> int:
     for directory in (home.snapshots, home.root):  # snapshots/ may be new too
         durability.sync_directory(directory)
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
-    print(f"recorded the state of {counted(len(state.values), 'object')}; `{words}` brings it back")
+    say(f"recorded the state of {counted(len(state.values), 'object')}; `{words}` brings it back")
     if replaces:
-        print(f"the previous snapshot of that name is now {args.name}~")
+        say(f"the previous snapshot of that name is now {args.name}~")
     if own := _own_keys(home, spec):
-        print(as_typed(f"the snapshot does not include the store's {own}; `balsa save FILE` saves those too"))
+        say(f"the snapshot does not include the store's {own}; `balsa save FILE` saves those too")
     return 0
 
 
@@ -177,7 +177,7 @@ def run_restore(args: Namespace) -> int:
     def keep(present: State) -> None:
         write_atomic(home.snapshots / kept_as, _file_of(present, running))
 
-    progress = Progress(sys.stdout, time.monotonic())
+    progress = Progress(sys.stdout, time.monotonic(), as_typed)
     with progress.during("restoring"):
         timeout_s = 0 if needs_restart else args.timeout
         plan = with_states(
@@ -189,15 +189,15 @@ def run_restore(args: Namespace) -> int:
             unfinished_restore.clear(home, args.name)
             if args.timeout:
                 with_states(home, spec, lambda states: states.wait_for_pods(state, plan, args.timeout))
-    print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
+    say(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
     if needs_restart:
-        print(
+        say(
             "the snapshot is from another release of Balsa, so the API servers have restarted to update its objects"
         )
     if plan.size:
-        print(as_typed(f"until the next restore, `balsa restore {kept_as}` undoes this one"))
+        say(f"until the next restore, `balsa restore {kept_as}` undoes this one")
     if own := _own_keys(home, spec):
-        print(f"the restore did not change the store's {own}")
+        say(f"the restore did not change the store's {own}")
     return 0
 
 

@@ -13,7 +13,6 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from balsa_base.program import manual
 from balsa_base.program.flags import parse_duration
 from balsa_launcher import settings
 from balsa_launcher.client import ClusterClient
@@ -28,6 +27,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.settings.kinds import ON
 from balsa_launcher.state import spec_file
 from balsa_tools.commands import preflight
+from balsa_tools.commands.hints import as_typed, say
 
 if TYPE_CHECKING:
     from balsa_launcher.lifecycle.manifests import Manifest
@@ -62,7 +62,7 @@ def description(args: Namespace) -> Description:
         raise ClusterError(f"{args.file} is a saved cluster; use --from instead of -f")
     found = reader.read(args.file)
     for warning in found.warnings:
-        print(f"warning: {manual.located(warning)}", file=sys.stderr)
+        say(f"warning: {warning}", file=sys.stderr)
     return found
 
 
@@ -84,7 +84,7 @@ def with_saved(wish: ChangeRequest, home: Home, saved: Path | None) -> ChangeReq
         return wish
     from balsa_tools.saved import file, load
 
-    with Progress(sys.stdout, time.monotonic()).during("checking the file"):
+    with Progress(sys.stdout, time.monotonic(), as_typed).during("checking the file"):
         if not file.is_one(saved):
             from balsa_tools.saved import backup, restore  # a saved cluster does without these slow imports
 
@@ -128,12 +128,12 @@ class Contents:
             from balsa_tools.application import converge, sources
 
             for each in sources.skipped(described):
-                print(f"warning: {each} is skipped; to apply a subdirectory, list it too", file=sys.stderr)
+                say(f"warning: {each} is skipped; to apply a subdirectory, list it too", file=sys.stderr)
             self.outlines = sources.read(described)
             self.charts = converge.previews(described.charts)
             self.manifests = manifests.read(described.manifests)
             for doubt in dict.fromkeys(each.doubt for each in self.manifests if each.doubt):
-                print(f"warning: {doubt}; the last one counts", file=sys.stderr)
+                say(f"warning: {doubt}; the last one counts", file=sys.stderr)
             if sources.read(described) != self.outlines:
                 raise ClusterError("a file was saved while it was being read; nothing was changed")
             self.objects = [each for objects in self.charts.values() for each in objects or ()]
@@ -163,7 +163,7 @@ def start(
     contents = contents or Contents(described)
     _refuse_half_saved(home, described, contents)
     progress, has_objects = (
-        ExplainingProgress(sys.stdout, time.monotonic() if began_s is None else began_s, home),
+        ExplainingProgress(sys.stdout, time.monotonic() if began_s is None else began_s, home, as_typed),
         bool(described.charts or described.manifests),
     )
     stored = _try_load_spec(home)
@@ -226,10 +226,9 @@ def _warn_of_waiting_workloads(home: Home, progress: Progress) -> None:
     if (spec := spec_file.load(home)) is None or spec.is_store_only:
         return
     from balsa_tools.application import waiting
-    from balsa_tools.commands.hints import as_typed
 
     for each in waiting.warnings(ClusterClient(home, spec)):
-        progress.warn(as_typed(each))
+        progress.warn(each)
 
 
 def _refuse_half_saved(home: Home, described: Description, contents: Contents) -> None:
@@ -248,11 +247,8 @@ def _image_check(
     client: ClusterClient, described: Description, contents: Contents, progress: Progress
 ) -> ImageCheck:
     from balsa_tools.application.image_check import ImageCheck
-    from balsa_tools.commands.hints import as_typed
 
-    return ImageCheck(
-        client, described, contents.manifests, contents.charts, lambda text: progress.warn(as_typed(text))
-    )
+    return ImageCheck(client, described, contents.manifests, contents.charts, progress.warn)
 
 
 def _has_applied(home: Home, described: Description) -> bool:

@@ -36,7 +36,7 @@ from balsa_launcher.supervisor import process_table
 from balsa_launcher.wording import mib
 from balsa_node.proxy import host_ports
 from balsa_tools.commands import targets
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import say
 
 _MEASURED_EARLY = 32  # the supervisor also adopts the processes of pods, whose memory is not shown
 _NO_HOST = "balsa-status.localhost"  # no rule names it; any answer shows that the port is served
@@ -327,40 +327,40 @@ def _print_machines(servers: list[Machine], problem: str) -> None:
         running = (name if count == 1 else f"{name} × {count}" for name, count in machine.parts.items())
         return "; ".join(filter(None, [", ".join(running), *machine.problems])) or "-"
 
-    print()
+    say()
     rows = [(each.name, each.address, each.state, each.store or "-", parts(each)) for each in servers]
     output.print_table([("MACHINE", "ADDRESS", "STATE", "STORE", "PARTS"), *rows])
     if (verdict := machine_status.verdict(servers)) != problem:  # the problem is printed last
-        print(as_typed(verdict))
+        say(verdict)
 
 
 def _print_summary(
     status: control.Status, spec: ClusterSpec, remarks: list[str], memory: dict[str, int]
 ) -> None:
     reason = f" ({status['network_reason']})" if status["network_reason"] else ""
-    print(f"\nnetwork: {status['network']}{reason}{_describe_ip_families(status, spec)}")
+    say(f"\nnetwork: {status['network']}{reason}{_describe_ip_families(status, spec)}")
     if (
         status["network"] == NetworkMode.LOOPBACK
         and spec.network == NetworkMode.AUTO
         and not spec.is_store_only
     ):
-        print(as_typed("pods have no namespaces of their own; `balsa doctor` shows how to enable them"))
+        say("pods have no namespaces of their own; `balsa doctor` shows how to enable them")
     for each in status.get("by_load", ()):
         used = each["processors_used"]
-        print(
+        say(
             f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, scaled with the load"
             + (f"; they use {used:.2f} CPUs" if used is not None else "")
         )
     for row in status["processes"]:
         for fault in row.get("faults", ()):
             if fault not in ("kill", "pause", "node-loss"):  # the remark on its absence says all
-                print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` removes it"))
+                say(f"{row['name']} has the fault {fault}; `balsa chaos heal` removes it")
     for remark in filter(None, remarks):
-        print(as_typed(remark))
+        say(remark)
     if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:
-        print(f"still to be restarted, for new code or certificates: {', '.join(outdated)}")
+        say(f"still to be restarted, for new code or certificates: {', '.join(outdated)}")
     own, total = mib(memory[control.SUPERVISOR]), mib(sum(memory.values()))
-    print(f"supervisor: {_describe_supervisor(status)}, {own}; all: {total}")
+    say(f"supervisor: {_describe_supervisor(status)}, {own}; all: {total}")
 
 
 def _describe_supervisor(status: control.Status) -> str:

@@ -33,6 +33,7 @@ from balsa_tools.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
 from balsa_tools.commands import hints, selection
 from balsa_tools.commands import run as run_command
 from balsa_tools.commands import up as up_command
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.report import files
 from balsa_tools.report.markup import printable
 from balsa_tools.sweep import faults, records, report, scenarios, stage, text
@@ -196,7 +197,7 @@ def run(args: Namespace) -> int:
     except Interrupted:
         raise
     except (ClusterError, StoreError) as error:
-        print(error_line(sys.stderr, printable(str(error))), file=sys.stderr)
+        say(error_line(sys.stderr, printable(str(error))), file=sys.stderr)
         return EXIT_BAD_PLAN if isinstance(error, BadPlan) else EXIT_UNPROVEN
 
 
@@ -251,9 +252,7 @@ def _note_made(state: Path, settings: Settings, outcome: Outcome) -> None:
     try:
         records.note_made(state, settings.made_before, made)
     except OSError as error:
-        print(
-            f"warning: the next sweep begins anew, since {state} cannot be written: {error}", file=sys.stderr
-        )
+        say(f"warning: the next sweep begins anew, since {state} cannot be written: {error}", file=sys.stderr)
 
 
 def _settings_from_flags(args: Namespace) -> Settings:
@@ -329,7 +328,7 @@ async def _prepare_stages_and_sweep(
 
 
 async def _show_progress(doing: Sequence[str], outcome: Outcome) -> None:
-    progress, line_at_s = Progress(sys.stderr, time.monotonic()), time.monotonic() + LINE_INTERVAL_S
+    progress, line_at_s = Progress(sys.stderr, time.monotonic(), as_typed), time.monotonic() + LINE_INTERVAL_S
     try:
         while True:
             line = f"{doing[0]}, {len(outcome.findings)} found" if outcome.findings else doing[0]
@@ -361,7 +360,7 @@ def _print_outcome(args: Namespace, outcome: Outcome, written: Sequence[Path]) -
         whole["to_accept"] = sorted({line for each in outcome.findings for line in each.signatures})
         output.print_document(whole, args.output)
         return
-    print(*text.lines(outcome), *(f"wrote {each}" for each in written), sep="\n")
+    say(*text.lines(outcome), *(f"wrote {each}" for each in written), sep="\n")
 
 
 def _parse_positive_duration(word: str) -> float:

@@ -18,7 +18,7 @@ from balsa_launcher.home import Home
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.machines import invitation, keys
 from balsa_launcher.state import spec_file
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.commands.kubeconfig import lifetime
 
 TTL_S, CONTROL_PLANE_TTL_S = 24 * 3600.0, 2 * 3600.0  # kubeadm's token and keys last as long
@@ -70,9 +70,9 @@ def run(args: Namespace) -> int:
             line += f" --control-plane --certificate-key {health.guarded(home, lambda: keys.offer(client, token))}"
         print(line)
         if args.control_plane:
-            print("# whoever has this line gets all of the cluster's keys, for good", file=sys.stderr)
+            say("# whoever has this line gets all of the cluster's keys, for good", file=sys.stderr)
     revocation = f"kubectl delete secret -n kube-system bootstrap-token-{token.partition('.')[0]}"
-    print(
+    say(
         f"# valid until {meta.rfc3339(time.time() + args.ttl)}; this ends it sooner: {revocation}",
         file=sys.stderr,
     )
@@ -83,8 +83,8 @@ def _open_to_other_machines(home: Home, spec: ClusterSpec) -> ClusterSpec:
     from balsa_launcher.machines import autostart, servers  # these are slow to import
 
     health.require(home)
-    is_new, progress = not spec.role.is_server, Progress(sys.stderr, time.monotonic())
+    is_new, progress = not spec.role.is_server, Progress(sys.stderr, time.monotonic(), as_typed)
     spec = servers.open_up(home, spec, progress)
     if is_new:
-        progress.say(as_typed(f"# {autostart.enable(home)}"))
+        progress.say(f"# {autostart.enable(home)}")
     return spec

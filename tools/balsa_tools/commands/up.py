@@ -42,7 +42,7 @@ from balsa_launcher.wording import counted
 from balsa_node.proxy import host_ports
 from balsa_tools.commands import project_file, selection, start
 from balsa_tools.commands.doctor import kubectl_version
-from balsa_tools.commands.hints import as_typed, home_assignment
+from balsa_tools.commands.hints import as_typed, home_assignment, say
 
 PLACE = (
     f"Without --name, Balsa finds the cluster through ${HOME_VARIABLE} or the .balsa link in the working "
@@ -205,12 +205,14 @@ def _start(
     )
     if not args.dry_run:
         if dropped := project_link.drop_foreign(home):
-            print(f"{dropped}; this folder gets a new cluster")
+            say(f"{dropped}; this folder gets a new cluster")
         old_releases.refuse(home)
-        unfinished.clear(home, ExplainingProgress(sys.stdout, began, home), from_saved=args.saved is not None)
-        restored = restored_members.as_backup(home, Progress(sys.stdout, began))
+        unfinished.clear(
+            home, ExplainingProgress(sys.stdout, began, home, as_typed), from_saved=args.saved is not None
+        )
+        restored = restored_members.as_backup(home, Progress(sys.stdout, began, as_typed))
         if restored and args.saved is None:
-            print(as_typed(f"continuing as `balsa up --from {shlex.quote(str(restored))}`"))
+            say(f"continuing as `balsa up --from {shlex.quote(str(restored))}`")
             args = Namespace(**{**vars(args), "saved": restored})
     if home.role() is Role.WORKER:
         if (
@@ -231,7 +233,7 @@ def _start(
         is_upgrade = shared_paths.is_pending(home)
         status = join.up(home)
         if is_upgrade:  # The node's agent has converted its own record.
-            shared_paths.report(shared_paths.current(home), Progress(sys.stdout, began))
+            shared_paths.report(shared_paths.current(home), Progress(sys.stdout, began, as_typed))
         return status
     replace_store = _store_replacement(args, home, request)
     if replace_store is None:
@@ -241,7 +243,7 @@ def _start(
         replacement = [f"would replace the store with {args.saved}"] if replace_store else []
         return _dry_run(home, request, [*of_removed, *replacement, *start.preview(described, home)])
     for line in of_removed:
-        print(as_typed(line))
+        say(line)
     if not home.spec.exists():
         _mention_alternatives(home)
     contents = start.Contents(described)
@@ -251,16 +253,16 @@ def _start(
         record_risks()
         removed_settings.record(home, described)
         if settings.MOUNTS.key in (args.reset or ()):
-            shared_paths.forget(home, Progress(sys.stdout, began))
+            shared_paths.forget(home, Progress(sys.stdout, began, as_typed))
 
     removed_settings.record_early(home, described)
     if not (is_home_chosen or home.name):
         _link_state(home)
     owner.choose(home, args.delete_after)
     if replace_store is not None:
-        replace_store(ExplainingProgress(sys.stdout, began, home))
+        replace_store(ExplainingProgress(sys.stdout, began, home, as_typed))
     elif args.cluster_reset:
-        _reset(home, request, ExplainingProgress(sys.stdout, began, home))
+        _reset(home, request, ExplainingProgress(sys.stdout, began, home, as_typed))
     try:
         urls = start.start(
             home,
@@ -283,8 +285,8 @@ def _start(
             raise Waiting(
                 f"{error} Type this command again then; the others do not know of it, so it will not last."
             ) from error
-        Progress(sys.stdout, began).warn(
-            as_typed(f"this machine is running, and is still waiting for the others. {error}")
+        Progress(sys.stdout, began, as_typed).warn(
+            f"this machine is running, and is still waiting for the others. {error}"
         )
         return 0
     except ClusterError:
@@ -296,25 +298,25 @@ def _start(
 
         recovery.free_leases(home)
     if home.role().has_joined:
-        _await_own_node(home, ExplainingProgress(sys.stdout, began, home))
+        _await_own_node(home, ExplainingProgress(sys.stdout, began, home, as_typed))
     _set_autostart(home, args.autostart, "cluster")
     if spec_file.is_store_only(home):
-        print(f"the store is ready after {time.monotonic() - began:.1f} s. Now run:")
-        print(*(f"  {as_typed(each)}" for each in _STORE_ADVICE), sep="\n")
+        say(f"the store is ready after {time.monotonic() - began:.1f} s. Now run:")
+        say(*(f"  {advice}" for advice in _STORE_ADVICE), sep="\n")
         _print_store_access(home)
         return 0
-    print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now run:")
+    say(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now run:")
     for line in advice(home):
-        print(f"  {line}")
+        say(f"  {line}")
     if (spec := spec_file.load(home)) is not None and spec.listen:
-        print(as_typed(f"other machines reach it at {spec.listen}; `balsa token` lets them join"))
+        say(f"other machines reach it at {spec.listen}; `balsa token` lets them join")
         if of_firewall := firewalls.remark(spec.listen.rpartition(":")[2]):
-            print(of_firewall)
+            say(of_firewall)
     _print_store_access(home)
     if of_images := images.situation(home):
-        print(as_typed(of_images))
+        say(of_images)
     for each in _taken_ports(home, spec, is_copy=args.saved is not None):
-        print(f"warning: service/{each.service} in {each.namespace}: {each}")
+        say(f"warning: service/{each.service} in {each.namespace}: {each}")
     if spec is not None and (urls or contents.objects):
         from balsa_tools.commands import application  # this is slow to import
 
@@ -343,9 +345,9 @@ def _print_store_access(home: Home) -> None:
         return
     if spec.plain_http == ON:
         urls = ",".join(spec.store_endpoints()).replace("https://", "http://")
-        print(f"clients without TLS reach the store at {urls}")
+        say(f"clients without TLS reach the store at {urls}")
     if namespaces := spec.store_namespaces():
-        print(
+        say(
             f"pods in {', '.join(namespaces)} can use the store: add the ConfigMap {pod_credentials.NAME} to "
             f"envFrom, and mount the Secret {pod_credentials.NAME} at {pod_credentials.MOUNT_PATH}"
         )
@@ -375,7 +377,7 @@ def _link_state(home: Home) -> None:
         stop.stop(
             each, now=True
         )  # until it notices that its link is gone, it would write into the new cluster
-        print(as_typed(f"an earlier cluster of this folder is kept in {each.root}; see `balsa ls`"))
+        say(f"an earlier cluster of this folder is kept in {each.root}; see `balsa ls`")
     project_link.provide(home)
 
 
@@ -384,12 +386,12 @@ def _set_autostart(home: Home, is_wanted: bool | None, what: str) -> None:
 
     if is_wanted is None:
         if outcome := autostart.refresh(home):
-            print(outcome)
+            say(outcome)
     elif is_wanted:
-        print(as_typed(autostart.enable(home, what)))
+        say(autostart.enable(home, what))
     else:
         autostart.disable(home)
-        print(f"the {what} does not start after a reboot")
+        say(f"the {what} does not start after a reboot")
 
 
 def _look_up_kubectl_early(home: Home) -> None:
@@ -401,7 +403,7 @@ def _await_own_node(home: Home, progress: Progress) -> None:
     from balsa_launcher.machines import member
 
     if why := member.start(home, progress):
-        progress.warn(as_typed(f"{why}; the node keeps trying"))
+        progress.warn(f"{why}; the node keeps trying")
 
 
 def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list[host_ports.TakenPort]:
@@ -417,7 +419,7 @@ def _mention_alternatives(home: Home) -> None:
     """Print how to start the cluster of a parent directory, if there is one, before a new cluster is created."""
     if (other := Home.find()).root != home.root:
         text = "this creates a new cluster; to start the cluster in the parent directory instead"
-        print(as_typed(f"{text}: {home_assignment(other)} balsa up"))
+        say(f"{text}: {home_assignment(other)} balsa up")
 
 
 def advice(home: Home) -> list[str]:
@@ -448,19 +450,19 @@ def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
     processes = plan.preview(spec, home)
     if (stored := spec_file.load(home)) is not None:
         for line in changes.differences(stored, spec):
-            print(f"# {line}")
+            say(f"# {line}")
     for line in of_file:
-        print(f"# {line}")
+        say(f"# {line}")
     for name in (name for name, most in spec.at_most.items() if most > spec.counts[name]):
-        print(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, scaled with the load; the minimum is shown")
-    print(f"# in short: {_summarize_spec(spec)}")
+        say(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, scaled with the load; the minimum is shown")
+    say(f"# in short: {_summarize_spec(spec)}")
     if sys.stdout.isatty():  # the flags would push all this off the screen
-        print("# add `| less` to see each process with its flags")
+        say("# add `| less` to see each process with its flags")
         return 0
     for process in processes:
         if COMPONENTS[process.component].at_first_use:
-            print("# at its first use:")
-        print(as_typed(shlex.join(["balsa", process.component, *process.argv])))
+            say("# at its first use:")
+        say(shlex.join(["balsa", process.component, *process.argv]))
     return 0
 
 

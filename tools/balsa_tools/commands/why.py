@@ -23,7 +23,7 @@ from balsa_launcher.state import intents, spec_file
 from balsa_node.network import listening
 from balsa_tools import object_names
 from balsa_tools.commands import targets
-from balsa_tools.commands.hints import as_typed, with_cluster_name
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.evidence import explained, mask
 from balsa_tools.evidence.gather import Witness
 from balsa_tools.log_view import attempts
@@ -76,7 +76,7 @@ def _answer(args: Namespace) -> int:
     state = source.find()
     namespace = args.namespace or source.default_namespace(state.home)
     if state.time_ms is not None:
-        print(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
+        say(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
     elif (refusal := store_refusal.find(state.home)) and not refusal.allows_reads:
         return _print_cause(args, store.of_refusal(refusal), ())
     explain = _explain_known_kind if target.resource_of(kind) else _explain_other_kind
@@ -106,7 +106,7 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_ma
     left_open = explained.not_checked(cause)
     if args.output in output.FOR_PROGRAMS:
         more = {"not_checked": left_open} if left_open else {}
-        steps = {"next": list(map(with_cluster_name, cause.next_steps()))}
+        steps = {"next": list(map(as_typed, cause.next_steps()))}
         output.print_document(render.document(cause, complaints) | steps | more, args.output)
     else:
         # The facts about a whole cluster are remarks, which must not read as its problems.
@@ -116,7 +116,7 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_ma
         if is_masked and "***" in "".join(lines):
             lines.append(f"note: {mask.NOTE}")
         lines += [f"not judged: {left_open}"] if left_open else []
-        print(*map(history_text.printable, lines), sep="\n")
+        say(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1
 
 

@@ -36,19 +36,20 @@ def of_cluster(home: Home) -> Journal:
     return Journal(home.journal, home.pki / "journal.key", _load_decrypter(config) if config else None, warn)
 
 
-def up_to_date(home: Home) -> Journal:
+def up_to_date(home: Home, spell: Callable[[str], str] = str) -> Journal:
     """Open the cluster's journal (the record of all changes of its objects) after its writer has caught up,
-    or warn that the latest changes may be missing. Raises ClusterError."""
+    or warn that the latest changes may be missing. `spell` adapts the warning's suggested commands.
+    Raises ClusterError."""
     if not home.journal.is_dir():
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
     journal = of_cluster(home)
     if home.is_running() and not flush(home):
-        warn_not_recording(home)
+        warn_not_recording(home, spell)
     return journal
 
 
-def warn_not_recording(home: Home) -> None:
-    warn(f"{server.NOT_RECORDING}. {_cluster_trouble(home)}".removesuffix(". "))
+def warn_not_recording(home: Home, spell: Callable[[str], str]) -> None:
+    warn(spell(f"{server.NOT_RECORDING}. {_cluster_trouble(home)}".removesuffix(". ")))
 
 
 def flush(home: Home) -> bool:

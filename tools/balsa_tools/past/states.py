@@ -9,7 +9,7 @@ from __future__ import annotations
 import fcntl
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from balsa_launcher import control
@@ -20,7 +20,7 @@ from balsa_tools.past import server
 IDLE_TIMEOUT = "10m"
 
 
-def serve(home: Home, wanted: Mapping[str, int]) -> server.Message:
+def serve(home: Home, wanted: Mapping[str, int], spell: Callable[[str], str] = str) -> server.Message:
     """Have a read-only API server serve the cluster's state at the moment `wanted` for as long as this
     process runs. Print any warning about that state, and return its `kubeconfig`, `revision` and `time_ms`.
     Raises ClusterError."""
@@ -30,7 +30,7 @@ def serve(home: Home, wanted: Mapping[str, int]) -> server.Message:
     elif answer.get("is_behind") and home.is_running():
         from balsa_tools.past import journals
 
-        journals.warn_not_recording(home)
+        journals.warn_not_recording(home, spell)
     return answer
 
 

@@ -24,6 +24,7 @@ from balsa_tools.bench.run import SIGNALS, Run, Settings
 from balsa_tools.bench.targets import Target
 from balsa_tools.bench.variants import Variant
 from balsa_tools.commands.bench.terminal import PROGRESS_INTERVAL_S, fitting
+from balsa_tools.commands.hints import as_typed
 from balsa_tools.commands.parser import version
 
 _BAR_CHARS = 12
@@ -42,7 +43,7 @@ class Rounds:
         self._etcd = etcd
         self._settings, self._outcome, self._target = settings, outcome, target
         self._budget = Budget(settings.max_write_bytes)
-        self._progress = Progress(sys.stderr, time.monotonic())
+        self._progress = Progress(sys.stderr, time.monotonic(), as_typed)
         self._planned = 0
         self._needs_api = any(WORKLOADS[each.workload].side != STORE for each in settings.steps)
 

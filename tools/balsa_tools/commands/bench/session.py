@@ -53,7 +53,7 @@ from balsa_tools.choice import stores
 from balsa_tools.commands import selection
 from balsa_tools.commands.bench import terminal
 from balsa_tools.commands.bench.rounds import Rounds
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.report import files
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
@@ -112,7 +112,7 @@ def measure(args: Namespace) -> int:
         names = {each.workload for each in settings.steps} - {"api-get"}
         writes = any(plan.WORKLOADS[each].side == API for each in names)
         for warning in targets.warnings(target.api, writes):
-            print(f"warning: {warning}", file=sys.stderr)
+            say(f"warning: {warning}", file=sys.stderr)
     baseline = next(iter(baselines.values()), None)
     has_repeats = baseline and len({each.step for each in baseline.results}) < len(baseline.results)
     if target and args.repeat == 1 and len(baselines) < 2 and args.max_regression is None and not has_repeats:
@@ -196,7 +196,7 @@ def clean(args: Namespace) -> int:
         for place in left:
             if why := await places.remove(target, place):
                 raise ClusterError(f"{place} cannot be removed: {why}")
-            print(f"removed {place}")
+            say(f"removed {place}")
         return len(left)
 
     if args.workloads or args.fault:
@@ -204,7 +204,7 @@ def clean(args: Namespace) -> int:
     if args.with_etcd:
         raise BadUsage("--clean cannot be combined with --with-etcd, whose clusters remove themselves")
     if not uvloop.run(remove_all(_target(args))):
-        print("no run has left anything")
+        say("no run has left anything")
     return 0
 
 
@@ -231,7 +231,7 @@ class _Paths:
 def _say(out: TextIO, *lines: str) -> None:
     if lines:
         with suppress(OSError):  # the output is closed, but the cleanup must still run
-            print(*map(as_typed, lines), sep="\n", file=out, flush=True)
+            say(*lines, sep="\n", file=out, flush=True)
 
 
 class _Screen:
@@ -242,7 +242,7 @@ class _Screen:
     def __init__(self, is_for_programs: bool, table: text.Table, target: str) -> None:
         self._out, self._table = sys.stderr if is_for_programs else sys.stdout, table
         self._head = table.head(target)
-        self._progress = Progress(sys.stderr, time.monotonic())
+        self._progress = Progress(sys.stderr, time.monotonic(), as_typed)
         self._said_s = time.monotonic()
 
     async def follow(self, run: Run) -> None:
@@ -393,7 +393,7 @@ def _place(name: str | None, mark: re.Pattern[bytes]) -> Path | None:
     except ClusterError as error:
         raise BadUsage(str(error)) from error
     if why := files.kept(Path(name), path):
-        print(why, file=sys.stderr)
+        say(why, file=sys.stderr)
     return path
 
 

@@ -10,7 +10,7 @@ from argparse import ArgumentParser, Namespace
 
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import say
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -34,5 +34,5 @@ def run(args: Namespace) -> int:
     from balsa_tools.commands.doctor.checks import examine
 
     for finding in examine(Home.find()):
-        print(*map(as_typed, finding.lines()), sep="\n")
+        say(*finding.lines(), sep="\n")
     return 0

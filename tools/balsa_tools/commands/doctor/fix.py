@@ -17,7 +17,7 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.host import changes, description, obstacles
 from balsa_launcher.host.obstacles import Command
 from balsa_launcher.state import project, urls
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import say
 from balsa_tools.past.history_text import printable
 
 _FIRST_OPEN_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
@@ -30,7 +30,7 @@ def fix(is_agreed: bool) -> int:
     if found:
         _remove(found, is_agreed)
     elif not ports:
-        print("nothing has to change: images can run here, also those that change their user")
+        say("nothing has to change: images can run here, also those that change their user")
     if ports:
         _open_ports(ports, is_agreed)
     return 0
@@ -50,35 +50,33 @@ def _moved_web_ports() -> list[int]:
 def _open_ports(ports: Sequence[int], is_agreed: bool) -> None:
     named = " and ".join(f"port {each}" for each in ports)
     change = obstacles.low_ports(ports[0], int(_FIRST_OPEN_PORT.read_text()))
-    print(f"this project publishes {named}, which only root may open here. Other ports stand in meanwhile.")
+    say(f"this project publishes {named}, which only root may open here. Other ports stand in meanwhile.")
     _confirm([(f"to {change.effect}", change.do)], is_agreed)
     changes.make(_changes_file(), [change])
     if _moved_web_ports():
         raise ClusterError(f"the commands succeeded, but this machine still refuses {named}")
-    print(
-        as_typed(f"`balsa down && balsa up` now opens {named}. `balsa doctor --undo` takes this change back.")
-    )
+    say(f"`balsa down && balsa up` now opens {named}. `balsa doctor --undo` takes this change back.")
 
 
 def _remove(found: Sequence[obstacles.Obstacle], is_agreed: bool) -> None:
     if not (wanted := [each.change for each in found if each.change]):
         raise ClusterError(" ".join(obstacles.summary(found)))
-    print(obstacles.summary(found)[0])
+    say(obstacles.summary(found)[0])
     _confirm(((f"to {each.effect}", each.do) for each in wanted), is_agreed)
     changes.make(_changes_file(), wanted)
     if left := _left():
         advice = "".join(f" {each.advice}" for each in found if each.advice)
         raise ClusterError(f"the commands succeeded, but {left}.{advice} `balsa doctor` has more")
-    print(as_typed("images can run here now. `balsa doctor --undo` takes these changes back."))
+    say("images can run here now. `balsa doctor --undo` takes these changes back.")
 
 
 def undo(is_agreed: bool) -> int:
     if not (made := changes.recorded(_changes_file())):
-        print(as_typed("`balsa doctor --fix` has changed nothing"))
+        say("`balsa doctor --fix` has changed nothing")
         return 0
     _confirm(((f"to undo: {each.effect}", each.undo) for each in reversed(made)), is_agreed)
     changes.undo(_changes_file())
-    print("the changes are undone")
+    say("the changes are undone")
     return 0
 
 
@@ -86,7 +84,7 @@ def _confirm(steps: Iterable[tuple[str, Sequence[Command]]], is_agreed: bool) ->
     """Print the commands, and raise ClusterError unless the user agrees to them."""
     for purpose, commands in steps:
         print("", *map(printable, (f"# {purpose}", *changes.shown(commands))), sep="\n")
-    print(flush=True)
+    say(flush=True)
     if is_agreed:
         return
     if not sys.stdin.isatty():
@@ -105,7 +103,7 @@ def _left() -> str:
 
 
 def _print_obstacles() -> None:
-    print("; ".join(obstacle.cause for obstacle in obstacles.find(description.describe())))
+    say("; ".join(obstacle.cause for obstacle in obstacles.find(description.describe())))
 
 
 def _changes_file() -> Path:

@@ -29,6 +29,7 @@ from balsa_node.images.errors import ImagesError, InvalidName
 from balsa_node.images.reference import repository
 from balsa_node.runtime.interface import ImageError
 from balsa_node.runtime.process.set_images import normalise
+from balsa_tools.commands.hints import say
 from balsa_tools.commands.image import build, store
 
 EXAMPLE = "balsa image set nginx -- python3 -m http.server 80"
@@ -131,7 +132,7 @@ def _set_stand_in(home: Home, args: Namespace) -> int:
     place.mkdir(parents=True, exist_ok=True)
     write_atomic(place / "config.json", json.dumps(document).encode())
     print(f"containers of {args.name} run: {_command_line_of(document['config'])}")
-    print("pods that wait for this image start now")
+    say("pods that wait for this image start now")
     return 0
 
 

@@ -20,6 +20,7 @@ from balsa_launcher.state import pod_rights
 from balsa_node.images.reference import normalise
 from balsa_node.images.store import LOADED, Store, directory
 from balsa_tools.builder import staging
+from balsa_tools.commands.hints import as_typed
 from balsa_tools.commands.image import store as commands
 from balsa_tools.past.history_text import printable
 
@@ -59,7 +60,7 @@ def _run(home: Home, args: Namespace) -> int:
         secrets=tuple(args.secret),
         no_cache=args.no_cache,
     )
-    progress = Progress(sys.stdout, time.monotonic())
+    progress = Progress(sys.stdout, time.monotonic(), as_typed)
     build(home, wanted, progress)
     for each in further:
         commands.tag(home, wanted.name, each)

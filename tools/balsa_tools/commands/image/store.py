@@ -24,7 +24,7 @@ from balsa_node.images.errors import ImagesError, InUse, PullFailed, Unreachable
 from balsa_node.images.reference import normalise
 from balsa_node.images.store import LOADED, Store, directory
 from balsa_node.offline import is_offline
-from balsa_tools.commands.hints import as_typed
+from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.commands.image.progress import Bar
 
 HEADER = ("IMAGE", "ID", "SIZE", "USED")
@@ -63,7 +63,7 @@ def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -
         print(f"{name}: {command}")
     for each in store.names():
         if each.source == LOADED and store.find(each.name) is None and not store.is_packed(each.id):
-            print(f"{each.name} has to be loaded again: your range of users has changed since")
+            say(f"{each.name} has to be loaded again: your range of users has changed since")
     return 0
 
 
@@ -75,7 +75,7 @@ def _shown_names(names: tuple[str, ...]) -> list[str]:
 def _print_table(rows: list[dict[str, object]]) -> None:
     if not rows:
         hint = "there are no images; `balsa image pull` and `balsa image load` add some"
-        print(as_typed(hint), file=sys.stderr)
+        say(hint, file=sys.stderr)
         return
     output.print_table([HEADER, *_table_rows(rows)])
 
@@ -111,7 +111,7 @@ async def pull_image(store: Store, home: Home, reference: str) -> None:
     finally:
         await puller.close()
         bar.clear()
-    print(f"pulled {reference} in {time.monotonic() - began_s:.1f} s ({mib(found.size_bytes)})")
+    say(f"pulled {reference} in {time.monotonic() - began_s:.1f} s ({mib(found.size_bytes)})")
 
 
 def load(home: Home, args: Namespace) -> int:
@@ -159,7 +159,7 @@ async def load_archive(store: Store, home: Home, file: Path, name: str, *, quiet
         bar.clear()
     names = [reference for each in loaded for reference in each.names]
     for reference in () if quietly else names:
-        print(f"loaded {reference}")
+        say(f"loaded {reference}")
     copy_to_other_machines(home)
 
 
@@ -206,23 +206,23 @@ def copy_to_other_machines(home: Home) -> None:
 
     for _, problems in other_servers.together(copy, spec.other_servers()):
         for each in problems:
-            print(f"warning: {each}", file=sys.stderr)
+            say(f"warning: {each}", file=sys.stderr)
 
 
 def prune(_: Home, __: Namespace) -> int:
     from balsa_tools.builder import cache  # few commands need it
 
-    store, progress = open_store(), Progress(sys.stdout, time.monotonic())
+    store, progress = open_store(), Progress(sys.stdout, time.monotonic(), as_typed)
     cached = cache.prune(store, progress.waiting)
     progress.clear()
     if cached:
-        print("removed the build cache")
+        say("removed the build cache")
     used, freed = uses.in_use(store.root), cached + store.sweep()
     for each in store.held():
         if each.id not in used:
             freed += store.remove_unused(each.id)
-            print(f"removed {', '.join(_shown_names(each.names)) if each.names else each.id}")
-    print(f"freed {mib(freed)}")
+            say(f"removed {', '.join(_shown_names(each.names)) if each.names else each.id}")
+    say(f"freed {mib(freed)}")
     return 0
 
 

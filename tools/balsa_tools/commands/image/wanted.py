@@ -20,6 +20,7 @@ from balsa_node.images.interface import PullMode
 from balsa_node.images.reference import is_host, normalise
 from balsa_node.images.store import Store, directory
 from balsa_node.offline import is_offline
+from balsa_tools.commands.hints import say
 from balsa_tools.commands.image import build as building
 from balsa_tools.commands.image import store as commands
 
@@ -81,4 +82,4 @@ async def _pull(store: Store, home: Home, reference: str, mode: PullMode) -> Non
     except ClusterError as error:
         if mode is not PullMode.AUTO or not isinstance(error.__cause__, Unreachable):
             raise
-        print(f"warning: {error}", file=sys.stderr)
+        say(f"warning: {error}", file=sys.stderr)

@@ -13,6 +13,7 @@ from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreClient, StoreError
 from balsa_store.client.errors import PermissionDenied
 from balsa_store.client.types import StatusResponse
+from balsa_tools.commands.hints import say
 from balsa_tools.commands.store.connection import Target
 from balsa_tools.commands.store.guard import Guard
 from balsa_tools.commands.store.output import filled, show_rows
@@ -68,7 +69,7 @@ async def _status(target: Target, url: str) -> StatusResponse | None:
         async with target.client(url) as store:
             return await store.status(timeout_s=target.timeout_s)
     except StoreError as error:
-        print(f"Failed to get the status of endpoint {url} ({error})", file=sys.stderr)
+        say(f"Failed to get the status of endpoint {url} ({error})", file=sys.stderr)
         return None
 
 
@@ -91,7 +92,7 @@ def _print_health(result: _Health) -> None:
             f"{result.endpoint} is healthy: successfully committed proposal: took = {result.took}", flush=True
         )
     else:
-        print(f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}", file=sys.stderr)
+        say(f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}", file=sys.stderr)
 
 
 def _document(found: StatusResponse) -> dict[str, object]:

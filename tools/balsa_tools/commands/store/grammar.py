@@ -12,6 +12,7 @@ from functools import partial
 from balsa_launcher.store_access import REQUEST_TIMEOUT_S
 from balsa_store.client import etcdctl_flags
 from balsa_tools.commands import STORE_PROGRAMS
+from balsa_tools.commands.hints import say
 from balsa_tools.commands.store import endpoints, keys, leases, locks, members, transactions
 
 _INT64_END = 2**63
@@ -287,7 +288,7 @@ def _alarm(actions: _SubParsersAction[ArgumentParser]) -> None:
 def _number(text: str) -> int:
     number = _decimal(text)
     if text.startswith("0") and number >= 8:
-        print(f"warning: {text} counts as {number}; etcdctl reads a leading 0 as octal", file=sys.stderr)
+        say(f"warning: {text} counts as {number}; etcdctl reads a leading 0 as octal", file=sys.stderr)
     return number
 
 
