@@ -15,7 +15,9 @@ from balsa_base.program.histogram import Histogram
 from balsa_store.mvcc.errors import Code, RequestError
 from balsa_store.service.methods import METHODS, full_name
 
-UNARY, SERVER_STREAM, BIDI_STREAM = "unary", "server_stream", "bidi_stream"
+UNARY = "unary"
+SERVER_STREAM = "server_stream"
+BIDI_STREAM = "bidi_stream"
 TYPES: dict[str, str] = {
     **{full_name(name): UNARY for name in METHODS},
     "grpc.health.v1.Health/Check": UNARY,
@@ -31,7 +33,9 @@ BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # gR
 LABELS = ["grpc_type", "grpc_service", "grpc_method"]
 _MAX_CLIENT_SERIES = 64  # further versions count as unknown
 _VERSION = re.compile(rb"[\w.+-]{1,32}")
-_OK, _INTERNAL = Code.OK, Code.INTERNAL  # members of an enumeration are slow to look up
+# Members of an enumeration are slow to look up.
+_OK = Code.OK
+_INTERNAL = Code.INTERNAL
 
 
 class Calls:

@@ -66,7 +66,8 @@ class Metrics(Collector):
 
     def _server_gauges(self) -> Rows:
         service = self._service
-        status, counters = service.engine.status(), service.counters
+        status = service.engine.status()
+        counters = service.counters
         return (
             ("etcd_server_has_leader", "Whether a leader is known.", int(status.leader_id != 0)),
             ("etcd_server_is_leader", "Whether this member is the leader.", int(status.role is Role.LEADER)),
@@ -87,10 +88,8 @@ class Metrics(Collector):
         counters = self._service.counters
         servers = [server for server in (self.server, *self.other_servers) if server is not None]
         leader_changes = self._service.engine.status().leader_changes
-        received, sent = (
-            sum(server.received_bytes for server in servers),
-            sum(server.sent_bytes for server in servers),
-        )
+        received = sum(server.received_bytes for server in servers)
+        sent = sum(server.sent_bytes for server in servers)
         return (
             ("etcd_server_leader_changes_seen", "Changes of the leader seen.", leader_changes),
             ("etcd_server_proposals_failed", "Proposals that failed.", counters.proposals_failed),
@@ -119,7 +118,8 @@ class Metrics(Collector):
 
     def _store_gauges(self) -> Rows:
         machine = self._service.machine
-        store, hub = machine.store, machine.hub
+        store = machine.store
+        hub = machine.hub
         return (
             ("etcd_mvcc_db_total_size_in_bytes", "What counts against the quota.", store.size_bytes),
             ("etcd_mvcc_db_total_size_in_use_in_bytes", "The same: nothing is unused.", store.size_bytes),
@@ -152,7 +152,8 @@ class Metrics(Collector):
         )
 
     def _range_times(self) -> Metric:
-        name, counters = "etcd_server_range_duration_seconds", self._service.counters
+        name = "etcd_server_range_duration_seconds"
+        counters = self._service.counters
         family = HistogramMetricFamily(
             name, "Time to read a range, after the read index.", labels=["success"]
         )

@@ -121,7 +121,8 @@ class AuthTable:
         return True
 
     def _disable(self, command: m.Disable) -> bool:
-        was, self.enabled = self.enabled, False
+        was = self.enabled
+        self.enabled = False
         return was
 
     def _add_user(self, command: m.UserAdd) -> bool:
@@ -178,7 +179,8 @@ class AuthTable:
         return True
 
     def _grant_permission(self, command: m.RoleGrantPermission) -> bool:
-        role, new = self.role(command.name), command.permission
+        role = self.role(command.name)
+        new = command.permission
         start, end = key_range(new.key, new.range_end)
         if end is not None and start >= end:
             raise e.InvalidManagement  # an empty range

@@ -6,9 +6,13 @@ import struct
 from dataclasses import dataclass
 
 PAGE_BYTES = 4096
-BRANCH, LEAF, META, FREELIST = 0x01, 0x02, 0x04, 0x10
+BRANCH = 0x01
+LEAF = 0x02
+META = 0x04
+FREELIST = 0x10
 BUCKET = 0x01  # flag of a leaf's element whose value is a bucket
-MAGIC, VERSION = 0xED0CDAED, 2
+MAGIC = 0xED0CDAED
+VERSION = 2
 
 PAGE = struct.Struct("<QHHI")  # id, flags, count, overflow
 LEAF_ELEMENT = struct.Struct("<IIII")  # flags, offset from this element to the key, sizes of key and value
@@ -18,7 +22,8 @@ _META = struct.Struct("<IIIIQQQQQ")  # magic, version, page size, flags, root, s
 _CHECKSUM = struct.Struct("<Q")
 META_BYTES = PAGE.size + _META.size + _CHECKSUM.size
 
-_FNV_OFFSET, _FNV_PRIME = 0xCBF29CE484222325, 0x100000001B3
+_FNV_OFFSET = 0xCBF29CE484222325
+_FNV_PRIME = 0x100000001B3
 
 
 class BadFile(Exception):

@@ -26,7 +26,8 @@ from balsa_store.bbolt.pages import (
 )
 
 NODE_BYTES = 32 * 1024  # the largest size of a leaf or branch that has more than its fewest entries
-FREELIST_PAGE, ROOT_PAGE = 2, 3
+FREELIST_PAGE = 2
+ROOT_PAGE = 3
 
 Entry = tuple[bytes, bytes]
 Source = Callable[[], Iterable[list[Entry]]]  # called for each pass; entries in key order, a piece at a time

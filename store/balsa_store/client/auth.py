@@ -31,7 +31,8 @@ class Auth:
     """The Auth service of etcd's API. `read` sends a request that may be repeated, and `write` one that may not."""
 
     def __init__(self, read: Send, write: Send) -> None:
-        self._read, self._write = read, write
+        self._read = read
+        self._write = write
 
     async def is_enabled(self) -> bool:
         """Tell whether authentication is on. This needs no permission."""

@@ -69,7 +69,8 @@ class Channel(asyncio.Protocol):
         self._number = (self._number + 1) & 0xFFFFFFFF
         self._calls[self._number] = (answer, overdue_at, now + SLOW_S, deadline)
         self._writer.send(self._number, kind, request)
-        self._sent_before_at, self._sent_at = self._sent_at, now
+        self._sent_before_at = self._sent_at
+        self._sent_at = now
         self._alarm.set(min(overdue_at, now + SLOW_S, deadline))
         return answer
 

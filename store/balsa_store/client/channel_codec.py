@@ -79,7 +79,8 @@ def _operation(op: t.Operation) -> kv.RequestOp:
     if isinstance(op, t.PutOp):
         return kv.RequestOp(request_put=kv.PutRequest(*astuple(op)))
     if isinstance(op, t.TxnOp):
-        success, failure = [*map(_operation, op.success)], [*map(_operation, op.failure)]
+        success = [*map(_operation, op.success)]
+        failure = [*map(_operation, op.failure)]
         return kv.RequestOp(request_txn=kv.TxnRequest([*map(_compare, op.compares)], success, failure))
     if op.range_end:
         raise _OfManyKeys

@@ -30,7 +30,8 @@ from balsa_base.transport.frames import pack as pack
 
 PROTOCOL = b"balsa-channel/1"
 CALL, CALL_WITH_LEADER, RESULT, ERROR, GOODBYE, NAMED_WRITE = range(6)
-SESSION_PATH, WRITE_PATH = "/balsa/1/session", "/balsa/1/write"
+SESSION_PATH = "/balsa/1/session"
+WRITE_PATH = "/balsa/1/write"
 RAFT_PATH = "/balsa/1/raft"  # a POST without a body returns the member's Raft state as JSON
 WATCH_TYPE = "application/vnd.balsa.watch+msgpack"
 MAX_CALL_BYTES = 256 * 1024  # larger ones would hold up the others, and go by HTTP

@@ -379,7 +379,8 @@ class StoreClient:
         except PermissionDenied as refusal:
             if "permission denied" not in refusal.message:
                 raise
-            header, alarms = codec.decode(codec.HeaderOnly, await send("/v3/kv/txn")).header, []
+            header = codec.decode(codec.HeaderOnly, await send("/v3/kv/txn")).header
+            alarms = []
             metrics = await self._transport.ask(member, "GET", "/metrics", b"", timeout_s)
             with suppress(StoreError):  # this call needs a leader
                 alarms = public_status.alarms(await send("/v3/maintenance/alarm"))

@@ -27,8 +27,10 @@ from balsa_store.client.channel_frames import PROTOCOL
 
 MAX_IDLE = 128  # per endpoint
 CONNECT_TIMEOUTS_S = (0.08, 0.3, 1.0, 2.0)  # one for each pass over the endpoints; the last repeats
-CONNECT_LIMIT_S, LONGEST_CONNECT_S = 5.0, 60.0
-PROBE_TIMEOUT_S, LONGEST_PROBE_S = 1.0, 30.0
+CONNECT_LIMIT_S = 5.0
+LONGEST_CONNECT_S = 60.0
+PROBE_TIMEOUT_S = 1.0
+LONGEST_PROBE_S = 30.0
 PENALTY_S = 1.0
 CHANNEL_RETRY_S = 1.0
 CHANNEL_REFUSED_RETRY_S = 60.0  # how long to wait after a proxy before the member has refused a channel

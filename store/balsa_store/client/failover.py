@@ -41,7 +41,8 @@ from balsa_store.client.endpoints import Endpoint, Endpoints
 from balsa_store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unanswered, Unavailable
 from balsa_store.client.outage import Outage
 
-SILENCE_S, LONGEST_SILENCE_S = 0.2, 2.0  # after such a silence, a call goes to one more member
+SILENCE_S = 0.2  # after such a silence, a call goes to one more member
+LONGEST_SILENCE_S = 2.0  # the limit of that wait when all members are slow
 READ_ATTEMPT_S = (
     2.0  # a read that a member has not answered by then is given up there; the next gets twice that
 )
@@ -51,7 +52,8 @@ _BACKOFF_GROWTH = 1.5
 BACKOFF_LIMIT_S = 0.2
 _DOWN_S = 0.01  # the wait for a member that is probably dead: its listening socket may have outlived it
 _POLL_S = 0.005  # the least wait: if this process was stalled, answers are waiting to be read
-_TICK_S, _STALL_S = 0.25, 0.5  # a waiting call looks at the clock this often; more lateness is a stall
+_TICK_S = 0.25  # a waiting call looks at the clock this often
+_STALL_S = 0.5  # more lateness than this is a stall
 
 T = TypeVar("T")
 Attempt = Callable[[Endpoint, int, float, float], Awaitable[T]]
@@ -219,7 +221,9 @@ class _Race(Generic[T]):
         self._is_probe = is_probe
         self._attempt = attempt
         self._is_write = is_write
-        self._began, self._timeout_s, self._attempt_s = began, timeout_s, attempt_s
+        self._began = began
+        self._timeout_s = timeout_s
+        self._attempt_s = attempt_s
         self._clock = asyncio.get_running_loop().time
         self._awake_at = began
         self._open: dict[asyncio.Future[T], _Sent] = {}
@@ -302,7 +306,8 @@ class _Race(Generic[T]):
 
     def _skip_stall(self, waited_s: float) -> None:
         """Move the call's deadline by as long as this process was stalled in a wait of at most `waited_s`."""
-        before, self._awake_at = self._awake_at, self._clock()
+        before = self._awake_at
+        self._awake_at = self._clock()
         if (late_s := self._awake_at - before - waited_s) > _STALL_S:
             self._began += late_s
             if (outage := self._failover.outage) is not None:
@@ -322,7 +327,8 @@ class _Race(Generic[T]):
 
     def _has_won(self, future: asyncio.Future[T]) -> bool:
         """Process a finished attempt, and return whether it succeeded. Raises its error if that ends the call."""
-        sent, error = self._open.pop(future), future.exception()
+        sent = self._open.pop(future)
+        error = future.exception()
         if error is None:
             self._failover.served(sent.endpoint, self._began, sent.at, self._clock())
             return True
@@ -341,7 +347,8 @@ class _Race(Generic[T]):
         is_last = sent.limit >= self._began + self._timeout_s
         self._failover.failed(sent, error, self._timeout_s if is_last else 0.0)
         if sent is self._latest:
-            self._latest, self._retry_at = None, self._clock() + self._pause_s
+            self._latest = None
+            self._retry_at = self._clock() + self._pause_s
         return False
 
 

@@ -43,7 +43,8 @@ class Fence:
         applied. `repeat` sends an operation until it is answered; `once` raises OutcomeUnknown instead.
         """
         self._key = key
-        self._repeat, self._once = repeat, once
+        self._repeat = repeat
+        self._once = once
         self._moved_at = -1  # the fence's mod revision, as last seen; the first write fails and learns it
         self._revision = 0  # the store's revision, as last seen
         self._moving = asyncio.Lock()
@@ -55,7 +56,8 @@ class Fence:
             return False
         if not (operation.compares and operation.success):
             return False
-        guard, write = operation.compares[0], operation.success[0]
+        guard = operation.compares[0]
+        write = operation.success[0]
         if not isinstance(write, t.PutOp | t.DeleteOp):
             return False
         if guard != t.Compare.mod_revision(write.key, "=", guard.operand):  # type: ignore[arg-type]
@@ -84,7 +86,8 @@ class Fence:
         deadline = clock() + 2 * timeout_s
         since = await self._catch_up()
         while clock() < deadline:
-            moved_at, since = self._moved_at, max(since, self._revision)
+            moved_at = self._moved_at
+            since = max(since, self._revision)
             try:
                 response = self._unfenced(await self.noted(self._once(self._fenced(txn, moved_at))), moved_at)
             except OutcomeUnknown as unknown:
@@ -148,7 +151,8 @@ class Fence:
     async def _find(self, txn: t.TxnOp, since: int, until: int) -> int:
         """Search the revisions in (since, until] for the one that applied this transaction, and return it, or 0.
         Raises StoreError."""
-        key, expected = txn.compares[0].key, txn.compares[0].operand
+        key = txn.compares[0].key
+        expected = txn.compares[0].operand
         if until - since > _MAX_HISTORY_REVISIONS:
             raise StoreError("too much was written meanwhile")
         for first in range(since, until, _READS_PER_TXN - 1):

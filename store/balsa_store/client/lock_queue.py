@@ -15,7 +15,8 @@ from balsa_store.client.errors import Compacted
 
 async def join(client: StoreClient, key: bytes, value: bytes, lease: int) -> t.KeyValue:
     """Write a contender's key unless an earlier attempt has, and return it."""
-    is_new, read = t.Compare.create_revision(key, "=", 0), t.RangeOp(key)
+    is_new = t.Compare.create_revision(key, "=", 0)
+    read = t.RangeOp(key)
     return keys_read(await client.txn([is_new], [t.PutOp(key, value, lease), read], [read]))[0]
 
 

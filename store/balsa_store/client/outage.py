@@ -21,7 +21,8 @@ class Outage:
     def __init__(self) -> None:
         self._since = self._waited_at = -math.inf
         self._is_leaderless = False
-        self._stalled_s, self._stalled_until = 0.0, -math.inf
+        self._stalled_s = 0.0
+        self._stalled_until = -math.inf
 
     def stalled(self, began: float, now: float) -> None:
         """Note that this process has not run since `began`. Every waiting call may report the same stall."""
@@ -39,7 +40,9 @@ class Outage:
         """Note that a call is still unserved, and tell whether to give it up because of an outage. `failure` is how
         its last attempt has ended."""
         if now - self._waited_at > _GAP_S:
-            self._since, self._is_leaderless, self._stalled_s = now, False, 0.0
+            self._since = now
+            self._is_leaderless = False
+            self._stalled_s = 0.0
         self._waited_at = now
         self._is_leaderless |= failure.message == _NO_LEADER
         return now - self._since >= OUTAGE_S and now - began >= CALL_S and not self._is_starved(now)

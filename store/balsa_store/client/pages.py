@@ -47,7 +47,8 @@ async def read(
         if not page.more:
             return
         size.seen(sum(len(kv.value) for kv in page.kvs), len(page.kvs))
-        key, revision = page.kvs[-1].key + b"\0", revision or page.revision
+        key = page.kvs[-1].key + b"\0"
+        revision = revision or page.revision
 
 
 class PageSize:

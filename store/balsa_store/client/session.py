@@ -35,7 +35,8 @@ class Session:
         write until it has an outcome, and raises SessionExpired only if no attempt can have been applied."""
         self.is_wanted = is_wanted
         self._endpoints = endpoints
-        self._open, self._send = open, send
+        self._open = open
+        self._send = send
         self._id: int | None = None
         self._number = 0
         self._waiting: dict[int, None] = {}  # the numbers of the writes under way, rising
@@ -98,7 +99,8 @@ class Session:
 
     async def _request(self) -> Unavailable | None:
         try:
-            self._id, self._retry_at = await self._open(), None
+            self._id = await self._open()
+            self._retry_at = None
         except Unavailable as error:
             return error
         except StoreError:

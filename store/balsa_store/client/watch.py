@@ -57,7 +57,8 @@ _ANSWER_S = 1.0  # the time for that check
 SILENCE_S = CHECK_S + _ANSWER_S
 _PROGRESS_S = 5.0
 _QUIET_S = 15.0  # replaces `_PROGRESS_S` for a watch whose caller wants no progress
-_PROGRESS_ANSWER_S, _LONGEST_PROGRESS_ANSWER_S = 5.0, 320.0
+_PROGRESS_ANSWER_S = 5.0
+_LONGEST_PROGRESS_ANSWER_S = 320.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
 RETRY_LIMIT_S = 1.0
@@ -87,10 +88,14 @@ class Watch:
     ) -> None:
         self._check_s = check_s
         self._transport = transport
-        self._key, self._range_end = key, range_end
+        self._key = key
+        self._range_end = range_end
         if transport.renaming is not None:
-            self._key, self._range_end = transport.renaming.stored(key), transport.renaming.stored(range_end)
-        self._prev_kv, self._progress_notify, self._filters = prev_kv, progress_notify, filters
+            self._key = transport.renaming.stored(key)
+            self._range_end = transport.renaming.stored(range_end)
+        self._prev_kv = prev_kv
+        self._progress_notify = progress_notify
+        self._filters = filters
         self._next = start_revision
         self._stream: LineStream | None = None
         self._connection: Connection | None = None
@@ -289,7 +294,8 @@ class Watch:
     async def _ask_version(self, endpoint: Endpoint, least_s: float = 0.0) -> Response:
         """Probe a member with GET /version. One that was too slow gets more time for its next probe."""
         clock = asyncio.get_running_loop().time
-        began, timeout_s = clock(), max(least_s, endpoint.probe_timeout.seconds)
+        began = clock()
+        timeout_s = max(least_s, endpoint.probe_timeout.seconds)
         try:
             answer = await self._transport.ask(endpoint, "GET", "/version", b"", timeout_s)
         except Unavailable:
@@ -311,7 +317,8 @@ class Watch:
             self._fragment_events += body.events
             return None
         if self._fragment_events:
-            body.events, self._fragment_events = self._fragment_events + body.events, []
+            body.events = self._fragment_events + body.events
+            self._fragment_events = []
         revision = body.header.revision
         if not body.events:
             # A member that lags behind this watch's position has no progress to report.
@@ -383,7 +390,8 @@ class Watch:
             await asyncio.sleep(min(RETRY_LIMIT_S, RETRY_FIRST_S * 2 ** min(rounds, 10)))
 
     def _drop_stream(self) -> None:
-        stream, self._stream = self._stream, None
+        stream = self._stream
+        self._stream = None
         self._fragment_events = []
         if stream is not None:
             self._wants_fragments |= stream.has_overflowed

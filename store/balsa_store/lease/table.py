@@ -99,7 +99,9 @@ class LeaseTable:
 
     def agree_on_stamps(self, last_serial: int = 0, serials: Iterable[tuple[int, int]] = ()) -> None:
         """Replace the serial numbers by ones that every member has. Members of earlier releases kept none."""
-        self.last_serial, self.serials, self.has_agreed_stamps = last_serial, dict(serials), True
+        self.last_serial = last_serial
+        self.serials = dict(serials)
+        self.has_agreed_stamps = True
 
     def attach(self, id: int, key: bytes) -> None:
         self._own(self._get(id)).keys.add(key)

@@ -60,7 +60,9 @@ def _translated(document: Any) -> tuple[list[str], list[str]]:
     """Convert an etcd configuration file to command-line flags, and return them with the keys that are ignored.
     Raises ValueError.
     """
-    known, words, passed_over = flags.parser().flag_names(), list[str](), list[str]()
+    known = flags.parser().flag_names()
+    words = list[str]()
+    passed_over = list[str]()
     for key, value in _settings(document):
         if value in (None, "", [], {}):
             continue

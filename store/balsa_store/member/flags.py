@@ -58,7 +58,8 @@ def of_environment(environment: Mapping[str, str]) -> list[str]:
 
 def unknown_variables(environment: Mapping[str, str]) -> list[str]:
     """Return the ETCD_ variables that have no effect. Raises FatalError for one that a member must not ignore."""
-    unknown, own = [], parser().flag_names()
+    unknown = []
+    own = parser().flag_names()
     for variable, value in sorted(environment.items()):
         name = variable.removeprefix("ETCD_").lower().replace("_", "-")
         if not variable.startswith("ETCD_") or not value or f"--{name}" in own:

@@ -62,8 +62,11 @@ class Frontends:
         calls: Calls,
         guest_authorities: Collection[bytes] = (),
     ) -> None:
-        self._args, self._service = args, service
-        self._tokens, self._probes, self._calls = tokens, probes, calls
+        self._args = args
+        self._service = service
+        self._tokens = tokens
+        self._probes = probes
+        self._calls = calls
         self._guest_authorities = guest_authorities
         # Each server has its own limit on connections, so guests cannot lock others out.
         self.servers: list[Server] = []
@@ -106,7 +109,9 @@ class Frontends:
         return service
 
     def _build(self, service: StoreService) -> _Frontend:
-        args, tokens, calls = self._args, self._tokens, self._calls
+        args = self._args
+        tokens = self._tokens
+        calls = self._calls
         gateway = JsonGateway(service, tokens, self._probes, JsonStreams(service, tokens).handlers(), calls)
         server = Server(gateway, args.max_concurrent_connections)
         server.extra_request_bytes = flags.extra_request_bytes(args)
@@ -148,7 +153,8 @@ class _SchemeSelector(asyncio.Protocol):
     """A placeholder protocol for a port that serves clients with and without TLS. The first byte decides."""
 
     def __init__(self, secure: Factory, plain: Factory) -> None:
-        self._secure, self._plain = secure, plain
+        self._secure = secure
+        self._plain = plain
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports do not subclass it

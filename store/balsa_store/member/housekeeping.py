@@ -80,9 +80,11 @@ async def tend_collector(service: StoreService) -> None:
     gc.set_threshold(*COLLECT_AFTER)
     collections_before = keys_before = -1
     while True:
-        collections, keys = gc.get_stats()[0]["collections"], len(service.machine.store.index)
+        collections = gc.get_stats()[0]["collections"]
+        keys = len(service.machine.store.index)
         if is_new := collections != collections_before or abs(keys - keys_before) >= FREEZE_KEYS:
-            collections_before, keys_before = collections, keys
+            collections_before = collections
+            keys_before = keys
             gc.collect()
             gc.freeze()
         await tick(FREEZE_INTERVAL_S if is_new else IDLE_INTERVAL_S)

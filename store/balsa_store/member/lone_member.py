@@ -24,8 +24,10 @@ ADDRESSES = ("127.0.0.1", "::1", "localhost")
 
 def make_certificates(args: argparse.Namespace) -> None:
     """Generate this member's peer certificate and CA file, and set their paths in `args`. Raises FatalError."""
-    directory, is_shared = flags.data_dir(args) / DIRECTORY, flags.has_plain_peers(args)
-    args.peer_cert_file, args.peer_key_file = str(directory / "peer.crt"), str(directory / "peer.key")
+    directory = flags.data_dir(args) / DIRECTORY
+    is_shared = flags.has_plain_peers(args)
+    args.peer_cert_file = str(directory / "peer.crt")
+    args.peer_key_file = str(directory / "peer.key")
     args.peer_trusted_ca_file = str(directory / "ca.crt")
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -47,7 +49,8 @@ def make_certificates(args: argparse.Namespace) -> None:
 
 def _authority_of_user(directory: Path) -> CertificateAuthority:
     """Load the CA that this user's local members share, or create it under a lock. Raises CertsError, OSError."""
-    certificate, key = directory / "ca.crt", directory / "ca.key"
+    certificate = directory / "ca.crt"
+    key = directory / "ca.key"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with (directory / "lock").open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

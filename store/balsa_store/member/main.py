@@ -295,7 +295,9 @@ def _trust_guests(args: argparse.Namespace, client_tls: ssl.SSLContext | None) -
 
 def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLContext]:
     """Return the TLS contexts for accepting peers and for dialling them. Raises FatalError."""
-    cert, key, ca = args.peer_cert_file, args.peer_key_file, args.peer_trusted_ca_file
+    cert = args.peer_cert_file
+    key = args.peer_key_file
+    ca = args.peer_trusted_ca_file
     try:
         return server_context(cert, key, ca), client_context(ca, cert, key, min_tls13=True)
     except CertsError as error:
@@ -303,7 +305,8 @@ def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLCon
 
 
 async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> RaftConfig:
-    cert, key = args.peer_cert_file, args.peer_key_file
+    cert = args.peer_cert_file
+    key = args.peer_key_file
     try:
         server, client = _peer_contexts(args)
         reloaders += [Reloader(context, cert, key) for context in (server, client)]

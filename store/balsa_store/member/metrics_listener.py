@@ -33,7 +33,8 @@ async def serve(
     """Serve metrics and health probes at `--listen-metrics-urls` until cancelled, with the TLS settings of the
     client listeners. Raises FatalError.
     """
-    server, listeners = Server(_OnlyProbes(probes), _MAX_CONNECTIONS), list[asyncio.Server]()
+    server = Server(_OnlyProbes(probes), _MAX_CONNECTIONS)
+    listeners = list[asyncio.Server]()
     try:
         reloaders = []
         for address in addresses:

@@ -31,7 +31,9 @@ _MOST_FILES_SHARE = 2  # the files may take this multiple of the store's size
 
 # Mod revision, create revision, lease and size of the value; start, size and `Checksum` of what is stored.
 _ROW = Struct("<qqqIIIII")
-_ROW_BYTES, _pack_row, _unpack_row = _ROW.size, _ROW.pack, _ROW.unpack_from
+_ROW_BYTES = _ROW.size
+_pack_row = _ROW.pack
+_unpack_row = _ROW.unpack_from
 _unpack_numbers = Struct("<qqq").unpack_from
 _unpack_modified, _unpack_created, _unpack_lease = (Struct(f"<{8 * at}xq").unpack_from for at in range(3))
 
@@ -163,9 +165,11 @@ class ColdValues:
             self._has_left_out = True
             return record
         if isinstance(record, Record):
-            stored, value_bytes = record.value, len(record.value)
+            stored = record.value
+            value_bytes = len(record.value)
         else:
-            stored, value_bytes = record.packed, record.value_bytes
+            stored = record.packed
+            value_bytes = record.value_bytes
         if value_bytes < SMALL_VALUE_BYTES:
             return record
         if self._room_bytes <= 0:
@@ -174,7 +178,9 @@ class ColdValues:
         block = self._block if isinstance(record, Record) else self._block_for(record.decompress)
         if block is None:
             return record
-        number, start, size_bytes = len(block.values), self._block_bytes, len(stored)
+        number = len(block.values)
+        start = self._block_bytes
+        size_bytes = len(stored)
         block.rows += _pack_row(
             record.mod_revision,
             record.create_revision,
@@ -255,10 +261,12 @@ class ColdValues:
     def _begin_file(self, store_bytes: int) -> None:
         if self._block is not None and self._block.values:
             self._write(self._block)
-        self._room_bytes, self._block_bytes = scratch.FILE_BYTES, 0
+        self._room_bytes = scratch.FILE_BYTES
+        self._block_bytes = 0
         file = self._space.create(store_bytes) if self._space else None
         if file is None:
-            self._block, self._has_left_out = None, True
+            self._block = None
+            self._has_left_out = True
         else:
             self._files.add(file)
             self._block = _Block(file, bytearray(), [])
@@ -267,10 +275,14 @@ class ColdValues:
         """Write a block of values to its scratch file. On failure, values stay in memory until the next file."""
         block.offset = block.file.append(b"".join(block.values))
         if block.offset is None:
-            self._block, self._has_left_out = None, True
+            self._block = None
+            self._has_left_out = True
             return
-        block.rows, block.values = block.rows.copy(), []  # a copy has no spare capacity
+        block.rows = block.rows.copy()  # a copy has no spare capacity
+        block.values = []
         if block is self._block:
-            self._block, self._block_bytes = _Block(block.file, bytearray(), []), 0
+            self._block = _Block(block.file, bytearray(), [])
+            self._block_bytes = 0
         if self._has_left_out:
-            self._has_left_out, self.may_take_older = False, True
+            self._has_left_out = False
+            self.may_take_older = True

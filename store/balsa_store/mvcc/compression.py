@@ -63,7 +63,8 @@ class Compression:
             self._decompress = self._new_decompressor(self._compressor.renew())
         packed = self._compressor.pack(record.key, value)
         if len(packed) > len(value) * MOST_SHARE:
-            self._skips, self._failures = min(self._failures, MAX_SKIPPED), self._failures + 1
+            self._skips = min(self._failures, MAX_SKIPPED)
+            self._failures = self._failures + 1
             return record
         self._failures = 0
         key, _, *numbers = msgspec.structs.astuple(record)

@@ -25,7 +25,8 @@ def hashing(store: MvccStore, revision: int) -> Steps[int]:
     """Compute a checksum of all keys at a revision that the store has reached, yielding between slices. The store
     may change between them. Raises Compacted.
     """
-    checksum, key = 0, b"\0"
+    checksum = 0
+    key = b"\0"
     while True:
         if revision < store.compact_revision:
             raise Compacted

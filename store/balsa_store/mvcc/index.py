@@ -196,7 +196,8 @@ class KeyIndex:
     def insert_new_keys(self, records: Iterable[KeptRecord]) -> Iterator[KeptRecord]:
         """Add the records of keys that the index lacks, and yield the others, each to be handled before the
         next."""
-        shards, add = self._shards, self._live.add
+        shards = self._shards
+        add = self._live.add
         for record in records:
             key = record.key
             if record.version and shards[hash(key) >> _SHIFT & _MASK].setdefault(key, record) is record:
@@ -215,7 +216,8 @@ class KeyIndex:
         if position == 0:
             return 0
         keep_from = position - 1 if records[position - 1].version else position
-        dropped, kept = records[:keep_from], records[keep_from:]
+        dropped = records[:keep_from]
+        kept = records[keep_from:]
         if not dropped:
             return 0
         if not kept:

@@ -61,7 +61,9 @@ class RevisionLog:
         """Compute the log's rolling CRC-32 before and after each record's value, as if these records were appended
         next.
         """
-        checksums, last, pack = [], self.last_hash, _numbers.pack
+        checksums = []
+        last = self.last_hash
+        pack = _numbers.pack
         for record in records:
             seed = crc32(
                 pack(record.mod_revision, record.create_revision, record.version, record.lease) + record.key,
@@ -75,7 +77,8 @@ class RevisionLog:
         self._records += records
         self._hashes.extend([after for _, after in checksums])
         if records:
-            self.last_hash, self.last_revision = self._hashes[-1], records[-1].mod_revision
+            self.last_hash = self._hashes[-1]
+            self.last_revision = records[-1].mod_revision
 
     def replace(self, position: int, record: KeptRecord) -> None:
         """Replace the change at a position by another form of it, such as one whose value is in a file."""
@@ -107,7 +110,8 @@ class RevisionLog:
 
         Changes that are appended after the first block do not count. Those from `start` on must not be dropped.
         """
-        first, end = self.dropped + start, self.dropped + len(self._records)
+        first = self.dropped + start
+        end = self.dropped + len(self._records)
         while first < end:
             block = first // _BLOCK_CHANGES
             count = min((block + 1) * _BLOCK_CHANGES, end) - first

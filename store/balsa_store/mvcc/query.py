@@ -75,7 +75,8 @@ def reading_range(
 
     With `is_lazy`, the values of a long answer are read only as its records are used.
     """
-    key, end = request.key, request.range_end
+    key = request.key
+    end = request.range_end
     if not end:
         return _read_key(index.at(key, revision), request, now)
     if request.count_only:
@@ -109,7 +110,8 @@ class _LazyRecords(Sequence[Record]):
     """
 
     def __init__(self, kept: list[KeptRecord], show: Callable[[Sequence[KeptRecord]], list[Record]]) -> None:
-        self._kept, self._show = kept, show
+        self._kept = kept
+        self._show = show
 
     def __len__(self) -> int:
         return len(self._kept)
@@ -144,7 +146,8 @@ def walk(
             yield iter(records), following is not None
         if following is None:
             return
-        key, limit = following, slices.SLICE_KEYS
+        key = following
+        limit = slices.SLICE_KEYS
 
 
 def plain(records: Sequence[KeptRecord]) -> list[Record]:

@@ -56,7 +56,8 @@ def moving(
             index.replace(record := filed(record))
         return record
 
-    number, end = 0, log.dropped + len(log)
+    number = 0
+    end = log.dropped + len(log)
     while (number := max(number, log.dropped)) < end:
         (record,) = log.slice(number - log.dropped, 1)
         log.replace(number - log.dropped, move(record))

@@ -30,7 +30,8 @@ def finished(work: Steps[_T]) -> _T:
 
 def listing(items: Iterable[_T]) -> Steps[list[_T]]:
     """Collect items into a list, yielding between slices. Nothing may change the items meanwhile."""
-    iterator, listed = iter(items), list[_T]()
+    iterator = iter(items)
+    listed = list[_T]()
     while part := list(islice(iterator, SLICE_KEYS)):
         listed += part
         yield

@@ -136,7 +136,8 @@ def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
     for position, record in enumerate(records):
         if size and size + record.value_bytes > CHUNK_BYTES:
             yield [record.plain() for record in records[start:position]]
-            start, size = position, 0
+            start = position
+            size = 0
         size += record_size_bytes(record)
     yield [record.plain() for record in records[start:]]
 
@@ -158,7 +159,8 @@ def loading(
     if header.format != FORMAT:
         raise Damaged(f"the snapshot has format {header.format}; this version reads {FORMAT}")
     store = MvccStore(leases, scratch)
-    store.revision, store.compact_revision = header.revision, header.compact_revision
+    store.revision = header.revision
+    store.compact_revision = header.compact_revision
     store.log = RevisionLog(header.base_hash)
     count = 0
     chunk = _decode_next_chunk(iterator)
@@ -191,7 +193,8 @@ def rebuild(
     compact revision, and `log` every later change, in order. Raises Damaged.
     """
     store = MvccStore(leases)
-    store.revision, store.compact_revision = revision, compact_revision
+    store.revision = revision
+    store.compact_revision = compact_revision
     oldest = list(base)
     store.index.load(oldest)
     store.size_bytes = sum(map(record_size_bytes, oldest))

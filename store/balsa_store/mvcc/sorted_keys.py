@@ -14,7 +14,8 @@ class SortedKeys(SortedList):  # type: ignore[misc]  # the library has no types
     def add_sorted(self, keys: list[bytes]) -> None:
         """Add sorted keys that this list lacks."""
         self.update(keys[-1:])  # now each of the others is below the end of some sublist
-        first, end = 0, len(keys) - 1
+        first = 0
+        end = len(keys) - 1
         while first < end:
             number = bisect_left(self._maxes, keys[first])
             part = self._lists[number]

@@ -73,7 +73,9 @@ class SortedMap(Generic[_V]):
             leaf, start = self._position(key)
             keys = self._keys[leaf]
             if start == len(keys):
-                leaf, start, keys = leaf + 1, 0, self._keys[leaf + 1]
+                leaf += 1
+                start = 0
+                keys = self._keys[leaf]
             stop = min(start + count, len(keys))
             del keys[start:stop], self._values[leaf][start:stop]
             count -= stop - start
@@ -103,7 +105,8 @@ class SortedMap(Generic[_V]):
         return items
 
     def _split(self, leaf: int) -> None:
-        keys, values = self._keys[leaf], self._values[leaf]
+        keys = self._keys[leaf]
+        values = self._values[leaf]
         half = len(keys) // 2
         self._keys.insert(leaf + 1, keys[half:])
         self._values.insert(leaf + 1, values[half:])

@@ -94,7 +94,8 @@ class MvccStore:
         """Return and clear the watch events of the changes since the last call, in order. The caller that applies
         requests collects them.
         """
-        events, self._events = self._events, []
+        events = self._events
+        self._events = []
         return events
 
     # -- requests --
@@ -158,7 +159,8 @@ class MvccStore:
         caller that abandons the generator must close it.
         """
         check_range(request)
-        now, floor = self.revision, self.compact_revision
+        now = self.revision
+        floor = self.compact_revision
         revision = read_revision(request.revision, now, floor)
         self._read_floors.append(floor)
         try:
@@ -170,7 +172,8 @@ class MvccStore:
         """Answer a read-only transaction as of the current revision, yielding between slices of the work."""
         check_txn(request, max_ops)
         assert is_read_only(request)
-        now, floor = self.revision, self.compact_revision
+        now = self.revision
+        floor = self.compact_revision
         self._read_floors.append(floor)
         try:
             plan = yield from planning(self.index, self.log, request, now)
@@ -246,7 +249,8 @@ class MvccStore:
         `checksums` are those of the values, if known. Values that go to a file are not compressed: that would
         more than double the time of a start.
         """
-        compressed, size_bytes = self.compression.kept, self.size_bytes
+        compressed = self.compression.kept
+        size_bytes = self.size_bytes
         held = records if self.cold.has_file else [compressed(record, size_bytes) for record in records]
         return self.cold.all_kept(held, checksums, size_bytes)
 
@@ -372,7 +376,8 @@ class MvccStore:
     def _put(self, request: PutRequest, revision: int) -> PutResponse:
         key = request.key
         before = self.index.current(key)
-        value, lease = request.value, request.lease
+        value = request.value
+        lease = request.lease
         if before is None:
             record = Record(key, value, revision, revision, 1, lease)
         else:
@@ -398,7 +403,8 @@ class MvccStore:
     def _delete_in_steps(self, request: DeleteRangeRequest, revision: int) -> Steps[DeleteRangeResponse]:
         if not request.range_end:
             return self._delete(request, revision)
-        response, key = DeleteRangeResponse(0), request.key
+        response = DeleteRangeResponse(0)
+        key = request.key
         while True:
             keys, following = self.index.slice(key, request.range_end, slices.SLICE_KEYS)
             previous = self._delete_run(keys, revision)

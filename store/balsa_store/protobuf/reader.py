@@ -104,12 +104,14 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
     table = _tables.get(kind) or _table(kind)
     names = _of_bytes[kind]
     values: dict[str, Any] = {}
-    position, end = 0, len(data)
+    position = 0
+    end = len(data)
     try:
         while position < end:
             tag = data[position]
             if tag in names:  # keys and values, which are most of all fields
-                size, start = data[position + 1], position + 2
+                size = data[position + 1]
+                start = position + 2
                 if size >= 0x80:
                     size, start = read_varint(data, position + 1)
                 position = start + size

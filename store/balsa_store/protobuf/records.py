@@ -34,16 +34,21 @@ def key_values(records: Iterable[Record]) -> list[bytes]:
     A call for each number would take most of the time. So numbers are looked up, a revision in two parts, and
     those that equal the previous record's are used again.
     """
-    encoded, join, varints = [], b"".join, VARINTS
+    encoded = []
+    join = b"".join
+    varints = VARINTS
     key_bytes = value_bytes = version = -1
     head = tail = b""
     for record in records:
-        key, value, at = record.key, record.value, record.mod_revision
+        key = record.key
+        value = record.value
+        at = record.mod_revision
         if len(key) != key_bytes:
             head = b"\x0a" + varints[key_bytes := len(key)]
         created = modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
         if len(value) != value_bytes or record.version != version:
-            value_bytes, version = len(value), record.version
+            value_bytes = len(value)
+            version = record.version
             tail = (b" " + varints[version] if version else b"") + (
                 b"*" + varints[value_bytes] if value else b""
             )

@@ -35,12 +35,14 @@ REMOVAL_PAUSE_S = 0.05
 frees blocks.
 """
 
-SCRUB_INTERVAL_S, SCRUB_BYTES_PER_S = 3600.0, 4 * 1024 * 1024
+SCRUB_INTERVAL_S = 3600.0
+SCRUB_BYTES_PER_S = 4 * 1024 * 1024
 NO_ROOM_PAUSE_S = 30.0
 """After a snapshot that did not fit, the next waits so long, or until the disk is no longer low."""
 
 _FREE_SPACE_INTERVAL_S = 0.1
-_HURRIED_SLICE_S, _SLICE_BYTES = 0.01, 4 * 1024 * 1024
+_HURRIED_SLICE_S = 0.01
+_SLICE_BYTES = 4 * 1024 * 1024
 """A snapshot that lags takes so much of the loop at a time, which slows the writes that it must keep up with."""
 
 _NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -103,7 +105,8 @@ class Background:
             received[0].abort()
 
     def _measure_free_space(self) -> None:
-        compaction, self._measured_at = self._replica.compaction, time.monotonic()
+        compaction = self._replica.compaction
+        self._measured_at = time.monotonic()
         was_low = compaction.is_disk_low
         with suppress(OSError):  # the next write tells what is wrong with the directory
             compaction.note_free_space(self._snapshots.free_bytes(), self._replica.core.applied)
@@ -143,7 +146,8 @@ class Background:
         _log.info("took a snapshot", index=meta.index, term=meta.term)
 
     async def _write(self, meta: SnapshotMeta) -> None:
-        loop, compaction = asyncio.get_running_loop(), self._replica.compaction
+        loop = asyncio.get_running_loop()
+        compaction = self._replica.compaction
         may_compress = COMPRESSED_SNAPSHOTS.is_in(self._replica.greeter.version())
         with ExitStack() as held:
             view = self._machine.snapshot()
@@ -152,7 +156,9 @@ class Background:
             writer = await _in_thread(
                 lambda: held.enter_context(self._snapshots.write(meta, may_compress, compaction.added_bytes))
             )
-            began, written, chunks = loop.time(), 0, iter(view.chunks())
+            began = loop.time()
+            written = 0
+            chunks = iter(view.chunks())
             while some := _take(chunks, _HURRIED_SLICE_S if compaction.hurries(written) else 0.0):
                 await _in_thread(writer.write_all, some)
                 written += sum(map(len, some))
@@ -209,7 +215,9 @@ async def _in_thread(function: Callable[..., _T], *arguments: Any) -> _T:
 
 def _take(chunks: Iterator[bytes], duration_s: float) -> list[bytes]:
     """Take the next chunk, and more until the time is up or they have `_SLICE_BYTES` together."""
-    taken, size_bytes, end = [], 0, time.monotonic() + duration_s
+    taken = []
+    size_bytes = 0
+    end = time.monotonic() + duration_s
     for chunk in chunks:
         taken.append(chunk)
         size_bytes += len(chunk)

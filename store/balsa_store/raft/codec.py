@@ -172,11 +172,13 @@ def decode(body: bytes) -> Message:
 def _check_whole(message: Message) -> None:
     """Raise ProtocolError if the fields of a message contradict each other."""
     if message["type"] == "append_entries":
-        index, term = message["prevLogIdx"], message["prevLogTerm"]
+        index = message["prevLogIdx"]
+        term = message["prevLogTerm"]
         for _, entry_index, entry_term in message["entries"]:
             if entry_index != index + 1 or entry_term < term:
                 raise ProtocolError("append_entries with a gap, or with falling terms")
-            index, term = entry_index, entry_term
+            index = entry_index
+            term = entry_term
         if term > message["term"]:
             raise ProtocolError("append_entries with an entry of a later term")
     elif message["type"] == "propose":

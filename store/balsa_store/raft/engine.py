@@ -254,7 +254,8 @@ class RaftNode:
         """Ask another member for the hash of its keys at `revision`, and return it, or None if the member gives
         none.
         """
-        tls, cluster_id = self._config.client_tls, self._storage.cluster_id
+        tls = self._config.client_tls
+        cluster_id = self._storage.cluster_id
         return await exchange.ask_hash(tls, cluster_id, member, revision, is_suspected)
 
     def status(self) -> RaftStatus:

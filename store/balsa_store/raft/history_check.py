@@ -40,7 +40,11 @@ class HistoryCheck:
         fail: Callable[[Diverged], None],
     ) -> None:
         self.greeter = receiver.greeter
-        self._receiver, self._log, self._fetch, self._clock, self._fail = receiver, log, fetch, clock, fail
+        self._receiver = receiver
+        self._log = log
+        self._fetch = fetch
+        self._clock = clock
+        self._fail = fail
         self._unchecked: dict[int, float] = {}  # peer → when it connected
         self._held: dict[int, list[Message]] = {}  # the leader's window and the request's timeout bound these
         self._checks: dict[int, asyncio.Task[None]] = {}

@@ -77,7 +77,9 @@ class MemberChores:
         The peer accepts entries only from members that it knows, so it would otherwise never catch up. Its next
         refusal repeats a failed attempt.
         """
-        replica, tls, timeout_s = self._replica, self._config.client_tls, self._config.election_timeout_s
+        replica = self._replica
+        tls = self._config.client_tls
+        timeout_s = self._config.election_timeout_s
         core = replica.core
         if tls is None or not core.is_leader:
             return
@@ -128,7 +130,8 @@ class MemberChores:
         """Propose this member's name, client URLs and data ID as a membership change, and retry until the
         membership has them.
         """
-        urls, data_id = tuple(self._config.advertise_client_urls), self._storage.identity.data_id
+        urls = tuple(self._config.advertise_client_urls)
+        data_id = self._storage.identity.data_id
         is_current = False  # At the start the membership is the snapshot's, which later entries may change.
         while True:
             member = self._replica.membership.members.get(self._storage.member_id)

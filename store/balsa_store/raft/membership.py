@@ -105,7 +105,8 @@ class Membership:
 
     def check(self, change: Change) -> None:
         """Raise MembershipError if the change cannot be applied to this membership."""
-        operation, member = change.operation, change.member
+        operation = change.operation
+        member = change.member
         known = self.members.get(member.id)
         if operation is Operation.REFUSE:
             raise MembershipError(change.why)
@@ -140,7 +141,8 @@ class Membership:
         return self._changed(change) if is_possible else self
 
     def _changed(self, change: Change) -> Membership:
-        operation, member = change.operation, change.member
+        operation = change.operation
+        member = change.member
         members = dict(self.members)
         if operation is Operation.ADD:
             members[member.id] = replace(member, name="", data_id=0)

@@ -54,7 +54,8 @@ class Remains:
         A crash during an installation leaves the leader's snapshot beside the log that it was to replace. Such a
         log counts for nothing, as at a start. Raises Corrupted if entries are missing in between.
         """
-        entries, first = self.state.entries, (b"", self.snapshot_index, self.snapshot_term)
+        entries = self.state.entries
+        first = (b"", self.snapshot_index, self.snapshot_term)
         if self.snapshot is None:
             return entries or [FIRST]
         offset = self.snapshot_index - entries[0][1] if entries else 0
@@ -115,7 +116,10 @@ def _read(disk: Disk, directory: Path, up_to_damage: bool) -> Remains:
         cluster, member, name, members = msgpack.unpackb(state.metadata)
         membership = Membership.unpack(members)
     else:
-        cluster, member, name, membership = 0, 0, "", Membership({})
+        cluster = 0
+        member = 0
+        name = ""
+        membership = Membership({})
     snapshots = StoppedSnapshots(disk, directory / "snap")
     if (newest := snapshots.latest()) is None:
         if not state.metadata:
@@ -142,7 +146,8 @@ def _check_continuous(remains: Remains) -> None:
 def _read_log(
     disk: Disk, directory: Path, up_to_damage: bool
 ) -> tuple[WalState, Corrupted | None, Tail | None]:
-    state, last_batch = WalState(b""), -1
+    state = WalState(b"")
+    last_batch = -1
     numbers = segment_numbers(disk, directory)
     missing = [before + 1 for before, after in pairwise(numbers) if after != before + 1]
     for number in numbers:

@@ -29,7 +29,8 @@ class Stretch:
         """Adapt the election timeout to how long a disk sync took, and return whether it has changed. A leader does
         not lengthen it for a disk that became slow after its election, since another member may have a faster one.
         """
-        sync_s, self._last_sync_s = min(took_s, self._last_sync_s), took_s
+        sync_s = min(took_s, self._last_sync_s)
+        self._last_sync_s = took_s
         self._sync_s = min(sync_s, self._sync_s) if is_leader else sync_s
         return self._update()
 
@@ -37,16 +38,20 @@ class Stretch:
         """Adapt the election timeout to how late a timer fired, and return whether it has changed."""
         if now - self._stall_noted_at > STALL_MEMORY_S:
             self._stall_s = 0.0
-        was_suspended, self.was_suspended = self.was_suspended, False
+        was_suspended = self.was_suspended
+        self.was_suspended = False
         if DELAYS_PER_TIMEOUT * late_s > self._usual_s and not was_suspended:
             is_repeated = now - self._stalled_at < STALL_MEMORY_S
             if is_repeated and (stall_s := min(late_s, self._last_stall_s)) >= self._stall_s:
-                self._stall_s, self._stall_noted_at = stall_s, now
-            self._last_stall_s, self._stalled_at = late_s, now
+                self._stall_s = stall_s
+                self._stall_noted_at = now
+            self._last_stall_s = late_s
+            self._stalled_at = now
         return self._update()
 
     def _update(self) -> bool:
-        before, wanted_s = self.timeout_s, DELAYS_PER_TIMEOUT * (self._sync_s + self._stall_s)
+        before = self.timeout_s
+        wanted_s = DELAYS_PER_TIMEOUT * (self._sync_s + self._stall_s)
         if wanted_s <= self._usual_s == before:
             return False
         self.timeout_s = min(max(self._usual_s, wanted_s), MOST_STRETCH * self._usual_s)

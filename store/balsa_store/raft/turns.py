@@ -124,7 +124,8 @@ class Turns:
         self._wake_waiters()
 
     def _wake_waiters(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for future in waiting:
             if not future.done():
                 future.set_result(None)
@@ -132,7 +133,8 @@ class Turns:
     # A turn
 
     def _gather_then_step(self, rounds: int = 0) -> None:
-        arrivals, self._arrivals = self._arrivals, 0
+        arrivals = self._arrivals
+        self._arrivals = 0
         if arrivals > (0 if rounds else 1) and rounds < GATHER_ROUNDS:
             self._loop.call_soon(self._gather_then_step, rounds + 1)
         else:
@@ -157,7 +159,8 @@ class Turns:
             self._set_timer()
 
     def _step(self) -> None:
-        self._due, self._busy = False, True
+        self._due = False
+        self._busy = True
         replica = self._replica
         replica.step()
         if not replica.must_sync:
@@ -247,7 +250,8 @@ class Turns:
         self._timer = self._loop.call_later(max(at - self._clock(), 0.0) + TIMER_SLACK_S, self._on_timer)
 
     def _on_timer(self) -> None:
-        self._timer, now = None, self._clock()
+        self._timer = None
+        now = self._clock()
         if self._stretch.woke(now, now - self._timer_at):
             self._replica.set_election_timeout(self._stretch.timeout_s)
         if now < self._turn_at:

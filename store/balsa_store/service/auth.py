@@ -205,7 +205,8 @@ class AuthService:
 
     async def role_permissions(self, name: str) -> list[Permission]:
         await self._service.linearize()
-        caller, table = self._service.caller, self._table
+        caller = self._service.caller
+        table = self._table
         granted = table.user(caller).roles if caller and table.has_user(caller) else []
         if name not in granted:
             self.require_admin()

@@ -77,7 +77,8 @@ class Concurrency:
     async def unlock(self, key: bytes) -> None:
         """Delete a lock's key. A call that is delayed and then cancelled spares a key that was created later."""
         known = Compare("LESS", "CREATE", key, create_revision=self._service.machine.store.revision + 1)
-        delete, read = _deletion(key), RequestOp(request_range=RangeRequest(key))
+        delete = _deletion(key)
+        read = RequestOp(request_range=RangeRequest(key))
         try:
             answer = await self._service.txn(TxnRequest([known], [delete], [read]))
         except PermissionDenied:  # the condition needs the permission to read, but unlocking does not
@@ -109,7 +110,8 @@ class Concurrency:
         """Yield an election's current leader key, then each new leader and each value that it proclaims."""
         if wants_leader:
             await require_leader_after_election(self._service)
-        prefix, last = name + b"/", None
+        prefix = name + b"/"
+        last = None
         while True:
             oldest = await self._oldest(prefix)
             leader = oldest.kvs[0] if oldest.kvs else None

@@ -88,7 +88,8 @@ class HashCheck:
         """Compare hashes again whenever the leader suspects this member's data. If it differs, raise Differs
         to have the member replaced, or else the CORRUPT alarm."""
         while True:
-            revision, own_id = await self._suspected_at.get(), self._service.engine.status().member_id
+            revision = await self._suspected_at.get()
+            own_id = self._service.engine.status().member_id
             hashes, voters = await self._hashes(revision)
             if own_id not in (differing := evaluate(hashes, voters).differing):
                 continue

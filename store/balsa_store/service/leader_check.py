@@ -51,7 +51,8 @@ def checking_leader(service: StoreService, wake: asyncio.Event, is_wanted: bool)
 # A closure that schedules itself would be a cycle, which a member never collects (see `tend_collector`).
 class LeaderCheck:
     def __init__(self, service: StoreService, wake: asyncio.Event) -> None:
-        self._service, self._wake = service, wake
+        self._service = service
+        self._wake = wake
         self._timer: asyncio.TimerHandle | None = None
         self._leaderless_since: float | None = None
         self._has_failed = False

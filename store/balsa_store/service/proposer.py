@@ -93,7 +93,8 @@ class Proposer:
 
     def share_with(self, service: Proposer) -> None:
         """Use the counters and the limits on concurrent work of another service of the same member."""
-        self.counters, self.password_checks = service.counters, service.password_checks
+        self.counters = service.counters
+        self.password_checks = service.password_checks
         self._slice_turn = service._slice_turn
 
     # -- the caller's identity --
@@ -101,7 +102,8 @@ class Proposer:
     def on_behalf_of(self, user: str | None) -> Self:
         """Return a view of the service that acts in one user's name, or with None as the member itself."""
         view = copy.copy(self)
-        view._user, view.token = user, None
+        view._user = user
+        view.token = None
         return view
 
     def with_token(self, token: Token) -> Self:
@@ -130,7 +132,8 @@ class Proposer:
         """Return the Raft status, cached for up to `STATUS_AGE_S`, since gathering it costs as much as a put."""
         now = self._now()
         if self._raft_status is None or now - self._raft_status_at > STATUS_AGE_S:
-            self._raft_status, self._raft_status_at = self.engine.status(), now
+            self._raft_status = self.engine.status()
+            self._raft_status_at = now
         return self._raft_status
 
     def header(self, revision: int | None = None) -> Header:
@@ -160,7 +163,8 @@ class Proposer:
 
     async def release(self) -> None:
         """Free the memory of compacted history in steps, letting other tasks run in between."""
-        more, first_revision = True, self.machine.store.revision
+        more = True
+        first_revision = self.machine.store.revision
         while more:
             more = self.machine.store.release_some(RELEASE_STEP)
             has_writers = self.counters.proposals_pending or self.machine.store.revision > first_revision

@@ -109,7 +109,8 @@ class StoreService(Proposer):
             await self.linearize()
         if self.machine.auth.enabled:
             await self._authorize_read(request, request.serializable)
-        store, began = self.machine.store, time.perf_counter()
+        store = self.machine.store
+        began = time.perf_counter()
         try:
             if request.range_end:
                 response = await self.paced(store.reading(request, is_lazy))

@@ -23,7 +23,8 @@ from balsa_store.service.watch_admission import WatchAdmission
 from balsa_store.watch.stream import Batch, Spec, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are refused
-LEADER_CHECK_S, LEADERLESS_S = leader_check.LEADER_CHECK_S, leader_check.LEADERLESS_S
+LEADER_CHECK_S = leader_check.LEADER_CHECK_S
+LEADERLESS_S = leader_check.LEADERLESS_S
 FRAGMENT_BYTES = 3 * 512 * 1024  # a watcher that takes fragments gets longer responses in pieces, as in etcd
 WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
 _REQUESTS_AT_ONCE = 500
@@ -128,7 +129,8 @@ class WatchSession(ABC):
                     size += len(piece)
                     if size >= WRITE_BYTES:
                         await self.write(b"".join(pieces))
-                        pieces, size = [], 0
+                        pieces = []
+                        size = 0
                         await asyncio.sleep(0)
             if pieces:
                 await self.write(b"".join(pieces))

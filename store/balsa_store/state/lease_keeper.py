@@ -41,7 +41,8 @@ log = logs.get("lease")
 class LeaseKeeper:
     def __init__(self, now: Callable[[], float], wall_clock: Callable[[], float] = lambda: 0.0) -> None:
         """`now` is a monotonic clock. `wall_clock` also runs while the machine is suspended."""
-        self._now, self._wall_clock = now, wall_clock
+        self._now = now
+        self._wall_clock = wall_clock
         self._clock = LeaseClock()
         self._leading = False
         self._terms_led = 0
@@ -75,10 +76,12 @@ class LeaseKeeper:
         Get the set before proposing a renewal, and add the ID once that has succeeded. A new set begins every
         `_COVERED_S`, so a slow renewal is added to a set that is no longer in use.
         """
-        now, wall = self._now(), self._wall_clock()
+        now = self._now()
+        wall = self._wall_clock()
         if now >= self._covered_until or wall >= self._covered_until_wall:
             self._covered = set()
-            self._covered_until, self._covered_until_wall = now + _COVERED_S, wall + _COVERED_S
+            self._covered_until = now + _COVERED_S
+            self._covered_until_wall = wall + _COVERED_S
         return self._covered
 
     # -- on the leader --
@@ -90,7 +93,8 @@ class LeaseKeeper:
             now = self._now()
             self._clock.note_outage(self._led_at, now)
             self._clock.take_office(table, now, RECONNECT_S)
-            self._led_at, self._is_leaderless = now, False
+            self._led_at = now
+            self._is_leaderless = False
 
     def _note_leader(self, has_leader: bool) -> None:
         """Record the outages. One may end well before this member takes office, because another member leads

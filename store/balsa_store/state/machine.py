@@ -151,14 +151,18 @@ class StoreMachine:
 
         def put_in_place() -> None:
             self._retired.append(self.store)
-            self.leases, self.store, self.alarms = table, store, set(head.alarms)
-            known_revision, self.auth = self.auth.revision, AuthTable(head.users)
+            self.leases = table
+            self.store = store
+            self.alarms = set(head.alarms)
+            known_revision = self.auth.revision
+            self.auth = AuthTable(head.users)
             if self.auth.revision != known_revision:
                 self.hub.pause_unconfirmed()
                 if self._auth_observer is not None:
                     self._auth_observer.replaced()
             self.downgrade = head.downgrade
-            self.version, self.sessions = head.version, SessionTable(head.session_clock, head.sessions)
+            self.version = head.version
+            self.sessions = SessionTable(head.session_clock, head.sessions)
             self.is_midway = False
             self.hub.reset(store)
             self._observer.replaced(table)

@@ -27,8 +27,14 @@ LEASES_PER_CHUNK = 1000
 
 Alarm = tuple[int, c.AlarmType]  # member id, kind
 
-_ALARMS, _USERS, _LEASES, _KEYS, _DOWNGRADE = b"A", b"U", b"L", b"K", b"D"
-_VERSION, _SESSION, _SERIALS = b"V", b"S", b"N"
+_ALARMS = b"A"
+_USERS = b"U"
+_LEASES = b"L"
+_KEYS = b"K"
+_DOWNGRADE = b"D"
+_VERSION = b"V"
+_SESSION = b"S"
+_SERIALS = b"N"
 _encode = msgspec.msgpack.Encoder().encode
 _decode_alarms = msgspec.msgpack.Decoder(list[Alarm]).decode
 _decode_users = msgspec.msgpack.Decoder(auth.AuthState).decode
@@ -57,10 +63,12 @@ class MachineView:
         self._alarms = sorted(machine.alarms)
         self._users = None if machine.auth.is_pristine else machine.auth.dump()
         self._downgrade = machine.downgrade
-        self._version, self._session_clock = machine.version, machine.sessions.clock
+        self._version = machine.version
+        self._session_clock = machine.sessions.clock
         self._sessions = machine.sessions.dump()
         self._leases = machine.leases.dump()
-        self._last_serial, self._serials = machine.leases.last_serial, machine.leases.serials.copy()
+        self._last_serial = machine.leases.last_serial
+        self._serials = machine.leases.serials.copy()
         self._keys = snapshot.MvccView(machine.store)
 
     def chunks(self) -> Iterator[bytes]:
@@ -97,7 +105,8 @@ def _lease_groups(leases: Iterable[Lease]) -> Iterator[list[Lease]]:
         size_bytes += sum(map(len, lease.keys))
         if len(group) == LEASES_PER_CHUNK or size_bytes >= snapshot.CHUNK_BYTES:
             yield group
-            group, size_bytes = [], 0
+            group = []
+            size_bytes = 0
     if group:
         yield group
 
@@ -112,7 +121,8 @@ class Head:
         self.last_serial = 0
         self.serials: list[tuple[int, int]] = []
         self.downgrade = ""
-        self.version, self.session_clock = data_version.PROTOCOL_VERSION, 0
+        self.version = data_version.PROTOCOL_VERSION
+        self.session_clock = 0
         self.sessions: list[Session] = []
 
 
@@ -121,7 +131,8 @@ def _split(chunks: Iterable[bytes], head: Head) -> Iterator[bytes]:
     `head`. Raises Damaged.
     """
     for chunk in chunks:
-        kind, body = chunk[:1], chunk[1:]
+        kind = chunk[:1]
+        body = chunk[1:]
         try:
             if kind == _KEYS:
                 yield body

@@ -102,11 +102,13 @@ def _size_bytes(results: Iterable[bytes]) -> int:
 
 
 def _pieces(session: Session) -> Iterator[Session]:
-    piece, size_bytes = Session(session.id, session.used_at, session.floor), 0
+    piece = Session(session.id, session.used_at, session.floor)
+    size_bytes = 0
     for number, result in session.results.items():
         if size_bytes >= _PIECE_BYTES:
             yield piece
-            piece, size_bytes = Session(session.id, session.used_at, session.floor), 0
+            piece = Session(session.id, session.used_at, session.floor)
+            size_bytes = 0
         piece.results[number] = result
         size_bytes += len(result)
     yield piece

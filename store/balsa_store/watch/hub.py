@@ -213,8 +213,11 @@ class WatchHub:
 
     def publish(self) -> None:
         """Send the gathered changes to their watchers, once the store has finished that revision."""
-        gathered, late, revision = self._gathered or {}, self._late, self._store.revision
-        self._gathered, self._late = None, {}
+        gathered = self._gathered or {}
+        late = self._late
+        revision = self._store.revision
+        self._gathered = None
+        self._late = {}
         behind = [watcher for spec in late for watcher in self._groups.get(spec, ())]
         for watcher in behind:
             self._fall_behind(watcher, max(watcher.next_revision, revision))
@@ -278,7 +281,9 @@ class WatchHub:
         except Compacted:
             self._cancel_compacted(watcher)
             return 0
-        spec, backlog, batch = watcher.spec, watcher.backlog, watcher.backlog.batch
+        spec = watcher.spec
+        backlog = watcher.backlog
+        batch = watcher.backlog.batch
         changes = backlog.changes[backlog.position : backlog.position + SYNC_TURN_CHANGES]
         backlog.position += len(changes)
         wanted = [record.plain() for record in changes if spec.wants(record)]
@@ -315,7 +320,8 @@ class WatchHub:
         """Switch to the store of an installed snapshot. Every watcher catches up from its history."""
         seen = self._store.revision
         self._store = store
-        self._gathered, self._late = None, {}
+        self._gathered = None
+        self._late = {}
         for stream in self._streams:
             for watcher in stream.watchers.values():
                 watcher.backlog = None  # it refers to the old store, which is being freed

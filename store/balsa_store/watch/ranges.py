@@ -43,7 +43,8 @@ class RangeIndex:
 
 
 def _shared_prefix(spec: Spec) -> bytes:
-    key, end = spec.key, spec.range_end
+    key = spec.key
+    end = spec.range_end
     if end == TO_THE_END:
         return b""
     # The end is not in the range, so the keys from "a/1" to before "a0" all begin with "a/".

@@ -94,10 +94,12 @@ class ChannelConnection(asyncio.Protocol):
                 payload = codec.encode(codec.result(response))
             kind = frames.RESULT
         except RequestError as error:
-            kind, payload = frames.ERROR, codec.encode((int(error.code), str(error)))
+            kind = frames.ERROR
+            payload = codec.encode((int(error.code), str(error)))
         except Exception:
             log.exception("a call failed")
-            kind, payload = frames.ERROR, codec.encode((int(Code.INTERNAL), "internal error"))
+            kind = frames.ERROR
+            payload = codec.encode((int(Code.INTERNAL), "internal error"))
         self._in_flight -= 1
         self._server.sent_bytes += len(payload)
         self._writer.send(number, kind, payload)

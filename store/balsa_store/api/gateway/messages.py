@@ -28,11 +28,13 @@ class MessageSplitter:
         self._buffer += data
         while end := self._end_of_message():
             yield self._buffer[:end]
-            self._buffer, self._seen = self._buffer[end:], 0
+            self._buffer = self._buffer[end:]
+            self._seen = 0
 
     def flush(self) -> bytes:
         """Return and clear the bytes of an incomplete message."""
-        rest, self._buffer = self._buffer.strip(), b""
+        rest = self._buffer.strip()
+        self._buffer = b""
         return rest
 
     def _end_of_message(self) -> int:

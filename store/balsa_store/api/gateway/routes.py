@@ -96,7 +96,8 @@ for _alias, _path in (
     (b"/v3/kv/lease/leases", b"/v3/lease/leases"),
     (b"/v3/maintenance/hashkv", b"/v3/maintenance/hash"),
 ):
-    UNARY[_alias], NAMES[_alias] = UNARY[_path], NAMES[_path]
+    UNARY[_alias] = UNARY[_path]
+    NAMES[_alias] = NAMES[_path]
 
 _OWN_PATHS = (SESSION_PATH.encode(), WRITE_PATH.encode())
 _RAFT_PATH = RAFT_PATH.encode()

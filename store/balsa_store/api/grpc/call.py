@@ -143,7 +143,8 @@ class Call:
             if self._ended:
                 raise MessageError("unexpected EOF")
             return None
-        is_compressed, message = buffer[0], bytes(memoryview(buffer)[PREFIX_BYTES:end])
+        is_compressed = buffer[0]
+        message = bytes(memoryview(buffer)[PREFIX_BYTES:end])
         del buffer[:end]
         self._connection.consumed(self.stream_id, end)
         if is_compressed:

@@ -32,7 +32,8 @@ def expanded(message: bytes, encoding: bytes, limit_bytes: int) -> bytes:
     if encoding != b"gzip":
         name = encoding.decode("latin-1")
         raise _Unsupported(f'grpc: Decompressor is not installed for grpc-encoding "{name}"')
-    stream, damaged = zlib.decompressobj(_GZIP_WINDOW), "grpc: failed to decompress the received message"
+    stream = zlib.decompressobj(_GZIP_WINDOW)
+    damaged = "grpc: failed to decompress the received message"
     try:
         plain = stream.decompress(message, limit_bytes + 1)
     except zlib.error:

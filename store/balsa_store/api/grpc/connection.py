@@ -66,7 +66,8 @@ class Connection(Http2Endpoint):
     def _take_events(self) -> list[Event]:
         if self.sender.drained or self.sender.ended:
             self._settle()
-        events, self._events = self._events, []
+        events = self._events
+        self._events = []
         return events
 
     # -- requests --

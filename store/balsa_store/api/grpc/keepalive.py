@@ -23,7 +23,8 @@ class PingPolicy:
 
     def allows(self, now: float, calls: int) -> bool:
         """Record a ping, and return whether the client is still within its limit. `calls` counts its open calls."""
-        since_s, self._last = now - self._last, now
+        since_s = now - self._last
+        self._last = now
         if self.forgiven:
             self.forgiven = False
             self._strikes = 0

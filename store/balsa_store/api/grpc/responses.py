@@ -96,7 +96,9 @@ OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResp
 
 
 def _txn(header: bytes, response: TxnResponse) -> bytes:
-    parts, last, part = [], None, b""
+    parts = []
+    last = None
+    part = b""
     for nested in response.responses:
         if nested != last:  # the responses of plain puts are all equal
             last = nested
@@ -140,7 +142,8 @@ def _field(number: int, pieces: list[bytes]) -> list[bytes]:
 
 def events(events: list[Event], prev_kv: bool) -> list[bytes]:
     """Encode each event as field 11 of a watch's response."""
-    encoded, varints = [], VARINTS
+    encoded = []
+    varints = VARINTS
     for event, changed in zip(events, key_values([event.record for event in events]), strict=True):
         head = (b"\x12" if event.record.version else b"\x08\x01\x12") + varints[len(changed)]
         rest = changed + message_field(3, record(event.prev.plain())) if prev_kv and event.prev else changed

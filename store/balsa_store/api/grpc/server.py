@@ -79,7 +79,8 @@ class GrpcConnection(asyncio.Protocol):
         self._pinged_at: float | None = None
         self._is_pong_due = False
         self._buffered_bytes = 0
-        self._expanded_bytes, self._expanded_since = 0, 0.0
+        self._expanded_bytes = 0
+        self._expanded_since = 0.0
         self._unread_bytes = 0  # bytes written since the socket filled up; answers wait in the sender
         self._pings = PingPolicy(server.keepalive_min_time_s)
         self.peer_name = peer_name  # the common name of the client's certificate
@@ -154,7 +155,8 @@ class GrpcConnection(asyncio.Protocol):
         self._flush()
 
     def _on_request(self, event: RequestStarted) -> None:
-        head, body = event.head, event.body
+        head = event.head
+        body = event.body
         is_short = (
             head.path in self._short
             and head.method == b"POST"
@@ -240,7 +242,8 @@ class GrpcConnection(asyncio.Protocol):
         """Expand a compressed message, unless this connection has had its share of this second. Raises
         RequestError."""
         if (now := self._loop.time()) - self._expanded_since >= 1:
-            self._expanded_bytes, self._expanded_since = 0, now
+            self._expanded_bytes = 0
+            self._expanded_since = now
         if self._expanded_bytes > _EXPANDED_BYTES_PER_S:
             raise TooManyRequests
         self._expanded_bytes += limit_bytes  # a message that is refused counts in full
@@ -278,7 +281,8 @@ class GrpcConnection(asyncio.Protocol):
 
     def _flush(self) -> None:
         self._flushing = False
-        transport, http = self._transport, self._http
+        transport = self._transport
+        http = self._http
         if transport is None:
             return
         if http.has_work:

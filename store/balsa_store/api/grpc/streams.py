@@ -48,7 +48,8 @@ async def range_stream(service: StoreService, call: Call) -> None:
         size_bytes += (added := len(record.key) + len(record.value))
         if at > sent and (at - sent >= YIELD_RECORDS or size_bytes > service.limits.request_bytes):
             await call.send(message_field(1, encode.records(response.kvs[sent:at])))
-            sent, size_bytes = at, added
+            sent = at
+            size_bytes = added
             await asyncio.sleep(0)  # yield, since a client with wide windows never makes this loop wait
     header = encode.header_field(service.header(response.revision))
     last = encode.range_message(header, encode.records(response.kvs[sent:]), response)

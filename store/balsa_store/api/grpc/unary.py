@@ -17,7 +17,9 @@ from balsa_store.service import messages as m
 from balsa_store.service.methods import METHODS, Encoder, Row, full_name
 from balsa_store.service.service import StoreService
 
-SERVING, NOT_SERVING = 1, 2  # statuses of grpc.health.v1
+# The statuses of grpc.health.v1.
+SERVING = 1
+NOT_SERVING = 2
 # etcd's clients take a learner's refusal as the sign to ask another member.
 _NEED_VOTER = frozenset((kv.RangeRequest, kv.PutRequest, kv.DeleteRangeRequest, kv.TxnRequest))
 

@@ -55,7 +55,8 @@ async def watch(service: StoreService, call: Call) -> None:
 
 def watch_messages(header: bytes, response: WatchResponse) -> list[bytes]:
     """Encode a watch response as one message, or as fragments if it is too long and the watcher accepts them."""
-    start, batch = encode.watch_start(header, response), response.batch
+    start = encode.watch_start(header, response)
+    batch = response.batch
     if batch is None:
         return [start]
     events = _events(batch)

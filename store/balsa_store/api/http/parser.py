@@ -68,7 +68,8 @@ class RequestParser:
     def take_expectation(self) -> bool:
         """Tell whether the client waits for `100 Continue` before it sends its body. This is True once per
         request."""
-        request, asked = self._request, self._asked
+        request = self._request
+        asked = self._asked
         self._asked = True
         return (
             request is not None
@@ -95,7 +96,8 @@ class RequestParser:
         self._request = None
         if self._streaming:
             return EndOfBody()
-        request.body, self._parts = b"".join(self._parts), []
+        request.body = b"".join(self._parts)
+        self._parts = []
         return request
 
     def _read_head(self) -> Request | None:
@@ -105,7 +107,8 @@ class RequestParser:
         request = parse_head(bytes(self._buffer[:end]))
         del self._buffer[: end + 4]
         self._streaming = request.path in self._streams
-        self._size_bytes, self._asked = 0, False
+        self._size_bytes = 0
+        self._asked = False
         if request.length == CHUNKED:
             self._body = Chunks(with_payload=True, max_line_bytes=MAX_CHUNK_LINE_BYTES)
         elif request.length > self._max_body_bytes and not self._streaming:

@@ -222,7 +222,8 @@ class HttpConnection(asyncio.Protocol):
                 raise BadMessage(400, "a body without a request")
 
     def _upgrade(self, name: bytes) -> None:
-        transport, self._transport = self._transport, None
+        transport = self._transport
+        self._transport = None
         assert transport is not None
         transport.write(
             b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %b\r\n\r\n" % name
@@ -350,7 +351,8 @@ class Stream:
 
     def attach(self, on_body: Callable[[bytes], None], on_end: Callable[[], None]) -> None:
         """Set the callbacks that receive the request's body, and give them what has arrived already."""
-        self._on_body, self._on_end = on_body, on_end
+        self._on_body = on_body
+        self._on_end = on_end
         for data in self._early:
             on_body(data)
         self._early.clear()

@@ -207,7 +207,8 @@ class Core:
 
     def set_members(self, other_voters: Iterable[int], learners: Iterable[int]) -> None:
         """Adopt new members. This ends a candidacy, whose votes count only among the voters that it began with."""
-        raft, now = self._raft, self._clock()
+        raft = self._raft
+        now = self._clock()
         if self.role is Role.CANDIDATE:
             self.step_down(self.term)
         before = self._nodes
@@ -242,7 +243,8 @@ class Core:
 
     def receive(self, peer: int, message: Message) -> None:
         """Handle a member's Raft message: an append, a vote request, a reply to either, or TimeoutNow."""
-        kind, term = message["type"], message["term"]
+        kind = message["type"]
+        term = message["term"]
         if kind == "next_node_idx":
             self._receive_acknowledgement(peer, message)
         elif kind == "append_entries" and self.is_heartbeat(peer, message):
@@ -274,7 +276,8 @@ class Core:
         """Do what pysyncobj would do for an append that `is_heartbeat`, at a third of the cost."""
         self.last_heard_at = self._clock()
         self.postpone_election()
-        end, commit = self.log.last_index, message["commit_index"]
+        end = self.log.last_index
+        commit = message["commit_index"]
         self._hears_of_commit = self.commit < commit <= end
         if commit > self.commit:
             self.learn_commit(min(commit, end))
@@ -294,7 +297,8 @@ class Core:
         message, self._acknowledge = trim_append(message, self.log)
         self._round = message["round"]
         self._deliver(peer, message)
-        self._acknowledge, self._hears_of_commit = None, False
+        self._acknowledge = None
+        self._hears_of_commit = False
 
     def _receive_acknowledgement(self, peer: int, message: Message) -> None:
         if message["term"] > self.term:

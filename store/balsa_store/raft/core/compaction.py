@@ -27,7 +27,8 @@ QUIET_LOG_BYTES = 256 * 1024
 fifth of it in a minute.
 """
 
-_HELD_PER_WRITTEN, _BUSY_LOG_BYTES = 16, 4 * 1024 * 1024
+_HELD_PER_WRITTEN = 16
+_BUSY_LOG_BYTES = 4 * 1024 * 1024
 """Hundreds of nodes write more than that. Their log is quiet when it holds far more, as it does after a load."""
 
 LOW_DISK_BYTES = 512 * 1024 * 1024
@@ -81,10 +82,8 @@ class Compaction:
         """Request a snapshot to free the log's memory if little was written since the last call, unless the state
         is much larger than the log. Call this periodically.
         """
-        written, self._log_bytes_at_look = (
-            self._log.appended_bytes - self._log_bytes_at_look,
-            self._log.appended_bytes,
-        )
+        written = self._log.appended_bytes - self._log_bytes_at_look
+        self._log_bytes_at_look = self._log.appended_bytes
         if written < _BUSY_LOG_BYTES:
             held = sum(len(entry[0]) for entry in self._log.entries)
             is_quiet = written < max(QUIET_LOG_BYTES, held // _HELD_PER_WRITTEN)
@@ -195,9 +194,11 @@ class Compaction:
     def _catch_up_base(self) -> Generator[None, None, int]:
         """Return the index to compact to. It lies before the snapshot, so that a slow follower can still catch
         up."""
-        base, size_bytes = self.snapshot_index, self._config.limits.snapshot_wal_bytes // 2
+        base = self.snapshot_index
+        size_bytes = self._config.limits.snapshot_wal_bytes // 2
         if self._shrinks:
-            size_bytes, self._shrinks = min(size_bytes, QUIET_LOG_BYTES // 4), False
+            size_bytes = min(size_bytes, QUIET_LOG_BYTES // 4)
+            self._shrinks = False
         while base > self._log.base_index and self.snapshot_index - base < self._config.catch_up_entries:
             size_bytes -= self._log.entry_bytes(base)
             if size_bytes < 0:

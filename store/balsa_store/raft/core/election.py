@@ -72,7 +72,8 @@ class Candidacy:
     @property
     def wake_at(self) -> float:
         """Return when the next election or round of pre-votes is due."""
-        asking, election_at = self._elections.ask_at, self._core.election_at
+        asking = self._elections.ask_at
+        election_at = self._core.election_at
         return min(asking, election_at) if asking is not None and self._may_stand else election_at
 
     @property

@@ -40,7 +40,8 @@ class Installer:
         self._loaded: tuple[SnapshotMeta, Callable[[], None]] | None = None
 
     def on_chunk(self, peer: int, message: Message) -> None:
-        index, index_term = message["index"], message["index_term"]
+        index = message["index"]
+        index_term = message["index_term"]
         if message["term"] < self._core.term:
             self._send(peer, {"type": "stale", "term": self._core.term})
             return
@@ -61,7 +62,8 @@ class Installer:
             reply = {"type": "snapshot_reply", "term": message["term"], "index": index}
             self._send(peer, {**reply, "offset": self._incoming.offset})
             if message["last"]:
-                self.received, self._incoming = (self._incoming, peer), None
+                self.received = (self._incoming, peer)
+                self._incoming = None
 
     def still_loading(self, peer: int, term: int) -> None:
         """Tell the leader that its snapshot is still being loaded, so that it does not send it again."""
@@ -87,7 +89,9 @@ class Installer:
         """Install the loaded snapshot and return its metadata, or None if it is damaged or no longer needed."""
         assert self.received is not None
         _, peer = self.received
-        loaded, self.received, self._loaded = self._loaded, None, None
+        loaded = self._loaded
+        self.received = None
+        self._loaded = None
         if loaded is None:  # the leader's file is damaged, and the leader does not know it
             self._send(
                 peer,

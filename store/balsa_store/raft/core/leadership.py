@@ -47,7 +47,8 @@ class Leadership:
         led_term = core.term if core.is_leader else 0
         if led_term == self._led_term:
             return
-        has_led, self._led_term = self._led_term != 0, led_term
+        has_led = self._led_term != 0
+        self._led_term = led_term
         self._replication.reset()
         self._end_transfer()
         if has_led:

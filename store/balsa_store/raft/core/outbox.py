@@ -19,7 +19,8 @@ class Outbox:
         self._messages.append((peer, message))
 
     def flush_early(self) -> None:
-        messages, self._messages = self._messages, []
+        messages = self._messages
+        self._messages = []
         for peer, message in messages:
             if message["type"] in EARLY:
                 self.transmit(peer, message)
@@ -27,6 +28,7 @@ class Outbox:
                 self._messages.append((peer, message))
 
     def flush(self) -> None:
-        messages, self._messages = self._messages, []
+        messages = self._messages
+        self._messages = []
         for peer, message in messages:
             self.transmit(peer, message)

@@ -86,7 +86,8 @@ class Proposals:
         for proposal in taken:
             self._queued.popleft()
             assert proposal.sent_term is None, f"proposal {proposal.number} is queued and sent"
-            proposal.number, proposal.sent_term = self._next_number, term
+            proposal.number = self._next_number
+            proposal.sent_term = term
             self._next_number += 1
             self._sent[proposal.number] = proposal
         return taken
@@ -121,7 +122,8 @@ class Proposals:
         if term > self._applied_term:
             self._applied_term = term
             for proposal in self._pop_sent(lambda proposal: (proposal.sent_term or 0) < term):
-                proposal.number, proposal.sent_term = 0, None
+                proposal.number = 0
+                proposal.sent_term = None
                 self._queued.append(proposal)
 
     def snapshot_installed(self) -> None:

@@ -64,7 +64,9 @@ class Rounds:
             return False
         self.number += 1
         self._open.append(_Round(self.number, commit_index, self._waiting))
-        self.is_local, self._waiting, self._are_waiting_local = self._are_waiting_local, [], True
+        self.is_local = self._are_waiting_local
+        self._waiting = []
+        self._are_waiting_local = True
         return True
 
     def acknowledge(self, peer: int, number: int) -> None:
@@ -171,7 +173,8 @@ class Reads:
     def abandon(self, error: RaftError) -> None:
         self.reset()
         groups = [self._waiting, *(reads for _, _, reads in self._confirmed)]
-        self._waiting, self._confirmed = [], []
+        self._waiting = []
+        self._confirmed = []
         for read in [read for group in groups for read in group]:
             read.done(0, error)
 

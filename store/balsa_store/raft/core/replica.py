@@ -241,7 +241,8 @@ class Replica:
         Call this only after `wake_for_reads`, and only while no turn is due or under way: the log is then synced,
         and no other input waits. `held_until` may be earlier afterwards.
         """
-        now, requests = self._clock(), self.requests
+        now = self._clock()
+        requests = self.requests
         if now >= self._sweep_at or requests.reads.are_many:  # a turn gathers many into one round
             return False
         self._process_inbox()
@@ -405,7 +406,8 @@ class Replica:
         self._turn_at = now
 
     def _longest_sleep_s(self, now: float) -> float:
-        core, requests = self.core, self.requests
+        core = self.core
+        requests = self.requests
         is_idle = core.leader != 0 and not requests.proposals and requests.reads.idle
         sleep_s = self._pace.longest_sleep_s(now, is_idle and not self.leadership.transferring)
         if core.is_leader:
@@ -470,7 +472,8 @@ class Replica:
             self._connected, self.requests.rounds.number, everyone, self._log.synced_index, self._clock()
         )
         if everyone:
-            now, is_idle = self._clock(), all(map(self._is_level, self._connected))
+            now = self._clock()
+            is_idle = all(map(self._is_level, self._connected))
             self.core.heartbeat_sent(self._pace.until_heartbeat_s(now, is_idle))
             self._heartbeat_at = now
 

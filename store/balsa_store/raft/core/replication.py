@@ -118,7 +118,8 @@ class Replication:
         self._limits = limits
         self._send = send
         self._progress: dict[int, _Progress] = {}
-        self._writes, self._reads = _Burst(limits.burst_turns), _Burst(limits.burst_turns)
+        self._writes = _Burst(limits.burst_turns)
+        self._reads = _Burst(limits.burst_turns)
 
     def reset(self, peer: int | None = None) -> None:
         """Drop the replication progress and any snapshot transfer of one follower, whose connection has closed, or
@@ -201,7 +202,8 @@ class Replication:
 
     def index_known_to(self, peer: int) -> int | None:
         """Return the read index if this follower has already been sent a commit index that high, else None."""
-        index, progress = max(self._core.commit, self.vouched), self._progress.get(peer)
+        index = max(self._core.commit, self.vouched)
+        progress = self._progress.get(peer)
         return index if progress is not None and progress.commit_sent >= index else None
 
     def _offer_round(self, peer: int, progress: _Progress, read_round: int, now: float) -> bool:
@@ -216,7 +218,8 @@ class Replication:
     def _is_spare_for_rounds(self, peer: int) -> bool:
         """Tell whether a majority can be reached from voters that have acknowledged a later read round than this
         follower, or the same one and have a lower id."""
-        own, better = (self._progress[peer].round_acknowledged, -peer), 0
+        own = (self._progress[peer].round_acknowledged, -peer)
+        better = 0
         for voter in self._electorate.others:
             progress = self._progress.get(voter)
             better += progress is not None and (progress.round_acknowledged, -voter) > own

@@ -103,7 +103,8 @@ class Requests:
             self.proposals.send_again(self._core.term)
 
     def on_propose(self, peer: int, message: Message) -> None:
-        numbers, commands = message["numbers"], message["commands"]
+        numbers = message["numbers"]
+        commands = message["commands"]
         known = bisect_right(numbers, self._taken(peer, message))
         if self._leads_in(message) and known < len(numbers):
             self._forwarded_numbers[peer] = message["session"], numbers[-1]
@@ -129,7 +130,8 @@ class Requests:
         return taken if session == message["session"] else 0
 
     def _append_proposals(self, membership: Membership, connected: set[int]) -> None:
-        waiting, self._forwarded = self._forwarded, []
+        waiting = self._forwarded
+        self._forwarded = []
         while taken := self.proposals.take(self._core.term):
             waiting.append(_as_group(self.proposals.session, taken))
         groups: list[Group] = []
@@ -140,13 +142,15 @@ class Requests:
                     self._forwarded.append(request)
                     continue
                 self._append_groups(groups)
-                groups, size = [], 0
+                groups = []
+                size = 0
                 self._append_change(*request, membership, connected)
                 continue
             added = sum(map(len, request.commands))
             if groups and size + added > self._limits.batch_bytes:
                 self._append_groups(groups)
-                groups, size = [], 0
+                groups = []
+                size = 0
             groups.append(request)
             size += added
         self._append_groups(groups)
@@ -194,7 +198,8 @@ class Requests:
             return str(error)
         if why := _objection_to_urls(change, membership):
             return why
-        member, voters = change.member, after.voters
+        member = change.member
+        voters = after.voters
         adds_voter = change.operation is Operation.ADD and not member.is_learner
         if change.operation is Operation.PROMOTE:
             if not (after.members[member.id].data_id and self._is_in_sync(member.id)):
@@ -271,7 +276,8 @@ class Requests:
         its reads began, so a voter that names this term had elected nobody else by then; nor has this leader, and
         the two may be a quorum.
         """
-        core, electorate = self._core, self._electorate
+        core = self._core
+        electorate = self._electorate
         is_quorum = electorate.quorum == 2 and peer in electorate.voters
         return is_quorum and self._leads_in(message) and core.commit >= core.noop_index
 

@@ -71,7 +71,8 @@ def trim_append(message: Message, log: RaftLog) -> Append:
     If it holds all of it, the result is an append of nothing at the log's own end, which drops nothing; what is
     acknowledged is still the end of the message, since the leader has not vouched for what lies behind it.
     """
-    previous, entries = message["prevLogIdx"], message["entries"]
+    previous = message["prevLogIdx"]
+    entries = message["entries"]
     if previous < log.base_index:
         previous, entries, message = _skip_compacted(message, log)
     if log.term_at(previous) != message["prevLogTerm"]:

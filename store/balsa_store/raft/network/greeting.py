@@ -142,7 +142,9 @@ class Greeter:
         """Decide from a peer's hello message whether it is a known member, was removed, has other data than it is
         known by, or cannot be decided on yet.
         """
-        peer, data_id, founded = hello["member_id"], hello["data_id"], hello["founded"]
+        peer = hello["member_id"]
+        data_id = hello["data_id"]
+        founded = hello["founded"]
         member = self._membership.members.get(peer)
         if member is None:
             return Verdict.REMOVED if self._applied() >= hello["since"] else Verdict.LATER

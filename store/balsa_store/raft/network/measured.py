@@ -27,7 +27,9 @@ class _MeasuredFile:
     __slots__ = ("_disk", "_file", "_is_log")
 
     def __init__(self, file: File, disk: MeasuredDisk, is_log: bool) -> None:
-        self._file, self._disk, self._is_log = file, disk, is_log
+        self._file = file
+        self._disk = disk
+        self._is_log = is_log
 
     def write(self, data: bytes) -> None:
         self._file.write(data)

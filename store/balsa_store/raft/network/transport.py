@@ -279,7 +279,8 @@ class PeerTransport:
 
     def set_members(self, members: Mapping[int, Member]) -> None:
         """Connect to new members, and disconnect from removed ones."""
-        before, self._members = self._members, members
+        before = self._members
+        self._members = members
         others = (peer for peer in members if peer != self._member_id)
         self.stats = {peer: self.stats.get(peer) or PeerStats() for peer in others}
         if self._receiver is None:
@@ -324,7 +325,8 @@ class PeerTransport:
         return common(link.version if link else PROTOCOL_VERSION for link in links)
 
     def _must_redial(self, peer: int, before: Mapping[int, Member]) -> bool:
-        known, now = before.get(peer), self._members.get(peer)
+        known = before.get(peer)
+        now = self._members.get(peer)
         return known is None or now is None or known.peer_urls != now.peer_urls
 
     async def _keep_connected(self, member: Member) -> None:
@@ -417,7 +419,8 @@ class PeerTransport:
                     f"a restored cluster begins only when every member is restored from the same file: {why}"
                 )
             raise ProtocolError(why)
-        name, member = link.common_name(), self._members.get(hello["member_id"])
+        name = link.common_name()
+        member = self._members.get(hello["member_id"])
         if hello["member_id"] == self._member_id:
             raise ProtocolError(f"{self._member_id:x} is this member")
         if member is None:
@@ -444,7 +447,8 @@ class PeerTransport:
         """Register a peer connection as a member's, once both sides have accepted each other's hello and take part
         in the cluster. It replaces an earlier connection to that member.
         """
-        receiver, hello = self._receiver, link.hello
+        receiver = self._receiver
+        hello = link.hello
         if receiver is None or hello is None:
             return
         if link not in self._strangers:  # it is registered already, or closed

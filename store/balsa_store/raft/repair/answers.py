@@ -15,7 +15,8 @@ from balsa_store.raft.storage.log import RaftLog
 from balsa_store.raft.storage.snapshot import SnapshotStore
 from balsa_store.raft.storage.watermark import Position
 
-PIECES_AT_ONCE, BYTES_AT_ONCE = 1024, 4 * 1024 * 1024
+PIECES_AT_ONCE = 1024
+BYTES_AT_ONCE = 4 * 1024 * 1024
 
 
 def of_running(storage: Storage, request: Message) -> Message | None:
@@ -25,7 +26,8 @@ def of_running(storage: Storage, request: Message) -> Message | None:
     Return None while the member's term is not synced. After a crash, a sole voter could lead that term again, and
     write other entries at the same indexes.
     """
-    log, snapshots = storage.log, storage.snapshots
+    log = storage.log
+    snapshots = storage.snapshots
     if log.promised:
         return None
     if request["type"] == "download_request":
@@ -55,7 +57,8 @@ def download(request: Message, term: int, snapshots: SnapshotStore, snapshot: Pa
 
 def _offer(request: Message, snapshots: SnapshotStore, snapshot: Path | None) -> Message:
     """Return the snapshot's index, with a piece of its data if the request names that index."""
-    index, data = 0, b""
+    index = 0
+    data = b""
     with suppress(Corrupted, OSError):  # this member then has no snapshot to offer
         if snapshot is not None:
             index = snapshots.read_meta(snapshot).index

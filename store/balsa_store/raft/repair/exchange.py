@@ -60,7 +60,8 @@ async def repair(config: RaftConfig, disk: Disk, damage: Corrupted) -> None:
     async with _answering(config, repairer):
         attempts = in_vain = 0
         while not await _run_attempt(config, repairer):
-            attempts, in_vain = attempts + 1, in_vain + (not repairer.silent)
+            attempts = attempts + 1
+            in_vain = in_vain + (not repairer.silent)
             can_ask_peers = repairer.peers and config.client_tls is not None
             if in_vain > HOPELESS_ATTEMPTS or not can_ask_peers:
                 raise _hopeless(damage, repairer) from damage

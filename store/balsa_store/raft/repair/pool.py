@@ -83,7 +83,8 @@ class Pool:
                 if data[0] == Kind.NO_OP and self._first_of_term[term] == index:
                     return Assembled([], index)
                 previous_term = term
-            term, index = previous_term, index - 1
+            term = previous_term
+            index = index - 1
         # If a log does not lead to the committed snapshot, none of its later entries can ever be committed.
         return Assembled(entries[::-1] if (term, index) == base else [], 0)
 

@@ -56,7 +56,9 @@ class Repairer:
     def __init__(self, config: RaftConfig, disk: Disk) -> None:
         """Prepare a repair by reading the intact WAL records and snapshots. Raises Corrupted if no other
         member could supply what is lost."""
-        self._config, self._disk, self._directory = config, disk, config.data_dir / "member"
+        self._config = config
+        self._disk = disk
+        self._directory = config.data_dir / "member"
         self._spare_identity = identity.replacement(disk, self._directory)
         own = [self._spare_identity] if self._spare_identity else identity.copies(disk, self._directory)
         self._data_ids = {identity.data_id for identity in own}
@@ -148,14 +150,17 @@ class Repairer:
     def finish(self) -> None:
         """Rewrite the WAL from the recovered entries and set the damaged files aside, once `attempt` has
         succeeded. Raises OSError."""
-        salvaged, wal = self._found, self._directory / "wal"
+        salvaged = self._found
+        wal = self._directory / "wal"
         assert self._whole is not None
-        (term, index), kept = self._base.position, self._directory / KEPT
+        term, index = self._base.position
+        kept = self._directory / KEPT
         entries = [(b"", index, term), *self._whole.entries]
         commit = max(index, min(salvaged.commit, entries[-1][1]), last_shared(entries, self._head))
         state = WalState(salvaged.metadata, *self._promises, commit, entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
-        floor, batch = max(salvaged.floor, self._own_end), salvaged.last_batch + 1
+        floor = max(salvaged.floor, self._own_end)
+        batch = salvaged.last_batch + 1
         if (
             self._promises != salvaged.promises
         ):  # No crash may leave the fetched snapshot beside the old term.
@@ -203,7 +208,9 @@ class Repairer:
     def _fetch(self, wanted: list[int]) -> Asking:
         """Ask each member for the entries at these indexes, and else for a snapshot that includes one of them.
         Report whether anything was new."""
-        before, is_new, offers = dict(self._ends), False, []
+        before = dict(self._ends)
+        is_new = False
+        offers = []
         for name in self.peers:
             for last in dict.fromkeys(wanted):
                 if (reply := (yield name, self._repair_request(last))) is None:

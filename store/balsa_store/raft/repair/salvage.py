@@ -148,7 +148,8 @@ def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> l
 
 def _replay_item(salvaged: Salvage, item: Found | Gap | Mark) -> None:
     if isinstance(item, Mark):
-        salvaged.promises, salvaged.end = Promises(item.term, item.vote), item.last
+        salvaged.promises = Promises(item.term, item.vote)
+        salvaged.end = item.last
     elif isinstance(item, Gap):
         salvaged.promises = None
         salvaged.terms.clear()
@@ -167,7 +168,8 @@ def _replay_record(salvaged: Salvage, kind: Kind, payload: bytes) -> None:
         salvaged.promises = Promises(*msgpack.unpackb(payload))
     elif kind is Kind.COMMIT:
         if (commit := int.from_bytes(payload, "little")) > salvaged.commit:
-            salvaged.commit, salvaged.commit_term = commit, salvaged.terms.get(commit)
+            salvaged.commit = commit
+            salvaged.commit_term = salvaged.terms.get(commit)
     elif kind is Kind.ENTRY:
         (data, index, term), previous_term = unpack_entry(payload)
         if previous_term is None:
@@ -180,6 +182,7 @@ def _replay_record(salvaged: Salvage, kind: Kind, payload: bytes) -> None:
 
 
 def _set_end(salvaged: Salvage, term: int, index: int) -> None:
-    salvaged.end, salvaged.terms[index] = (term, index), term
+    salvaged.end = (term, index)
+    salvaged.terms[index] = term
     if index == salvaged.commit:
         salvaged.commit_term = term

@@ -62,7 +62,8 @@ def open_storage(
 ) -> Storage:
     """Open or create a member's log, snapshots and identity, and give the newest snapshot's chunks to `restore`.
     Raises Corrupted, Foreign, Forgotten, WrongMember, and then has changed no file of an existing log."""
-    directory, segment_bytes = config.data_dir / "member", config.limits.segment_bytes
+    directory = config.data_dir / "member"
+    segment_bytes = config.limits.segment_bytes
     data_id = random_bits(DATA_ID_BITS) | 1  # 0 stands for none
     snapshots = SnapshotStore(disk, directory / "snap")
     ownership.check(config, disk, snapshots)
@@ -93,7 +94,8 @@ def _published_data_id(directory: Path, snapshots: SnapshotStore, state: WalStat
     """Return the data ID by which the committed log knows its own member, or 0. Raises Corrupted unless the log
     continues the newest snapshot."""
     _, member, _, members = _unpack_metadata(state.metadata)
-    newest, base_index = snapshots.latest(), state.entries[0][1]
+    newest = snapshots.latest()
+    base_index = state.entries[0][1]
     meta = snapshots.read_meta(newest) if newest else SnapshotMeta(*FIRST[1:], Membership.unpack(members))
     if meta.index < base_index:
         snapshot_end = f"it ends at entry {meta.index}" if newest else "there is no snapshot"
@@ -124,14 +126,17 @@ def _opened(
     state: WalState,
 ) -> Storage:
     """Build a member's Storage from its open WAL, and write anew each small file that differs from its twin."""
-    directory, newest = config.data_dir / "member", snapshots.latest()
+    directory = config.data_dir / "member"
+    newest = snapshots.latest()
     cluster, member, _, members = _unpack_metadata(state.metadata)
-    log, membership = RaftLog(wal, state), Membership.unpack(members)
+    log = RaftLog(wal, state)
+    membership = Membership.unpack(members)
     is_first = origin.have_same_flags(membership.cluster_id, cluster)
     index = 0
     if newest is not None:
         meta = snapshots.read_meta(newest)
-        membership, index = meta.membership, meta.index
+        membership = meta.membership
+        index = meta.index
         _follow(log, meta)
     log.appended_bytes = log.bytes_after(index)  # or each restart would put the next snapshot off
     if identity is None:
@@ -216,7 +221,8 @@ def is_newly_restored(data_dir: Path, disk: Disk) -> bool:
 def _first_members(config: RaftConfig, disk: Disk) -> tuple[Membership, int]:
     """Return the members of a new cluster and this member's ID. A restore that has named this member's peer URLs
     takes precedence over the flags. Raises Corrupted."""
-    urls, token = config.initial_members[config.name], config.cluster_token
+    urls = config.initial_members[config.name]
+    token = config.cluster_token
     if is_newly_restored(config.data_dir, disk):
         snapshots = StoppedSnapshots(disk, config.data_dir / "member" / "snap")
         restored = snapshots.read_meta(snapshots.path(RESTORED_INDEX, RESTORED_TERM)).membership

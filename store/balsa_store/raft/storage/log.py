@@ -17,10 +17,12 @@ from balsa_store.raft.storage.watermark import Position
 
 FIRST = (b"", 1, 0)
 """The placeholder of an empty log; pysyncobj counts from 1."""
-RESTORED_INDEX, RESTORED_TERM = 2, 1
+RESTORED_INDEX = 2
+RESTORED_TERM = 1
 """The position of a restored snapshot, which stands for the log's first entry."""
 
-PLAIN_BYTES, BLOCK_BYTES = 2 * 1024 * 1024, 256 * 1024
+PLAIN_BYTES = 2 * 1024 * 1024
+BLOCK_BYTES = 256 * 1024
 
 _Held = tuple[HeldData, int, int]
 
@@ -105,10 +107,8 @@ class RaftLog:
     def _pack_block(self, size_bytes: int) -> None:
         """Compress about `size_bytes` of the oldest uncompressed, committed log entries in memory."""
         if self._packed_index < self.base_index:  # some entries were dropped before they were compressed
-            self._packed_index, self._plain_bytes = (
-                self.base_index,
-                sum(len(entry[0]) for entry in self.entries),
-            )
+            self._packed_index = self.base_index
+            self._plain_bytes = sum(len(entry[0]) for entry in self.entries)
             return
         if self._packed_index >= self.commit:
             return
@@ -134,7 +134,8 @@ class RaftLog:
     def reset(self, index: int, term: int) -> None:
         """Discard all entries, so that the log begins after the `index` and `term` of an installed snapshot."""
         assert index >= self.commit, f"snapshot {index} is older than commit {self.commit}"
-        self.replaced, self.entries = self.entries, [(b"", index, term)]
+        self.replaced = self.entries
+        self.entries = [(b"", index, term)]
         self.commit = self.last_index = self._packed_index = index
         self._plain_bytes = 0
         self.synced_index = min(self.synced_index, index)
@@ -163,7 +164,8 @@ class RaftLog:
         if (term, vote) == (self.term, self.vote):
             return
         assert term >= self.term, f"term {term} after {self.term}"
-        self.term, self.vote = term, vote
+        self.term = term
+        self.vote = vote
         self.promised = True
         self.wal.set_hard_state(term, vote)
 

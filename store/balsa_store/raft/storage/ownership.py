@@ -35,7 +35,8 @@ def check(config: RaftConfig, disk: Disk, snapshots: SnapshotStore) -> None:
     """Raise WrongMember if the whole directory is another member's, and Foreign if a segment or a snapshot is.
     Damaged files are left to the repair. Also raises NewerFormat."""
     directory = config.data_dir / "member"
-    segments, listed = dict(_segment_owners(disk, directory / "wal")), dict(_listed_members(snapshots))
+    segments = dict(_segment_owners(disk, directory / "wal"))
+    listed = dict(_listed_members(snapshots))
     spare = small_file.read_spare(disk, small_file.spare_metadata(directory))
     if not (owners := [*segments.values(), *([_parse_owner(spare)] if spare else [])]):
         return

@@ -27,7 +27,9 @@ class _AppendedFile:
     __slots__ = ("_disk", "_file", "is_reserved", "synced_bytes", "written_bytes")
 
     def __init__(self, file: File, disk: VolatileDisk, size_bytes: int, is_reserved: bool) -> None:
-        self._file, self._disk, self.is_reserved = file, disk, is_reserved
+        self._file = file
+        self._disk = disk
+        self.is_reserved = is_reserved
         self.synced_bytes = self.written_bytes = size_bytes
 
     def write(self, data: bytes) -> None:
@@ -56,7 +58,8 @@ class _OverwrittenFile:
     __slots__ = ("_disk", "_file", "_synced", "_written")
 
     def __init__(self, file: File, disk: VolatileDisk, content: bytes) -> None:
-        self._file, self._disk = file, disk
+        self._file = file
+        self._disk = disk
         self._synced = self._written = content
 
     def write(self, data: bytes) -> None:

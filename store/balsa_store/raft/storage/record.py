@@ -135,8 +135,12 @@ def scan(path: Path, data: bytes, last_batch: int) -> Scan:
     A torn batch is dropped as a whole, or the next tear could not be told from corruption.
     """
     records: list[Record] = []
-    whole, end, garbled = 0, HEADER_BYTES, False
-    offset, batch, remaining = HEADER_BYTES, last_batch, 0
+    whole = 0
+    end = HEADER_BYTES
+    garbled = False
+    offset = HEADER_BYTES
+    batch = last_batch
+    remaining = 0
     used = len(data.rstrip(b"\0"))  # no record begins beyond this offset
     while offset < used:
         parsed = _read(data, offset)
@@ -153,14 +157,16 @@ def scan(path: Path, data: bytes, last_batch: int) -> Scan:
         offset = offset_after
         records.append(record)
         if remaining == 0:
-            whole, end = len(records), offset
+            whole = len(records)
+            end = offset
     last_batch = batch if remaining == 0 else batch - 1
     return Scan(records[:whole], end, last_batch, end < used, max(used - end, 0), garbled)
 
 
 def intact_records(data: bytes) -> Iterator[Found | Gap]:
     """Yield the intact records of a damaged WAL segment, and a Gap for each unreadable stretch."""
-    offset, used = HEADER_BYTES, len(data.rstrip(b"\0"))
+    offset = HEADER_BYTES
+    used = len(data.rstrip(b"\0"))
     last_batch: int | None = None
     while offset < used:
         if (parsed := _read(data, offset)) is None:

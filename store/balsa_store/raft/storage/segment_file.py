@@ -69,7 +69,8 @@ class SegmentFile:
             self._zeros_end = end + ZEROS_BYTES
         whole = size - size % BLOCK_BYTES
         self._position += whole
-        self._pending, self._is_dirty = [bytes(buffer[whole:size])], False
+        self._pending = [bytes(buffer[whole:size])]
+        self._is_dirty = False
 
     def _write_at(self, position: int, blocks: memoryview) -> None:
         written = 0

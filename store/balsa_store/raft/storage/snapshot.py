@@ -37,7 +37,8 @@ from balsa_store.raft.errors import Corrupted, NewerFormat
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.storage.disk import Disk, Reader
 
-VERSION, _COMPRESSED_VERSION = 1, 2
+VERSION = 1
+_COMPRESSED_VERSION = 2
 _COMPRESS_ABOVE_BYTES = 16 * 1024 * 1024
 MAGIC = b"BALSASNP"
 SUFFIX = ".snap"
@@ -88,7 +89,8 @@ class SnapshotStore:
 
     def _prepare(self) -> None:
         """Make the directory, and finish or remove what an earlier process has left in it."""
-        disk, directory = self._disk, self._directory
+        disk = self._disk
+        directory = self._directory
         disk.make_dir(directory)
         for name in disk.list(directory):
             if name.endswith((WRITING_SUFFIX, RECEIVING_SUFFIX)):
@@ -324,7 +326,8 @@ class SnapshotWriter(_Draft):
     ) -> None:
         """Begin a snapshot file.
         If `compressed` is given, compress the chunks and call it with their plain size at the end."""
-        packed, version = meta.pack(), _COMPRESSED_VERSION if compressed else VERSION
+        packed = meta.pack()
+        version = _COMPRESSED_VERSION if compressed else VERSION
         super().__init__(disk, path, WRITING_SUFFIX)
         self._compressed = compressed
         self._crc = self._plain_bytes = 0

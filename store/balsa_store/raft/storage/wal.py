@@ -85,7 +85,9 @@ class Wal:
         self._segment_bytes = segment_bytes
         self._segments: list[_Segment] = []
         self._metadata = state.metadata
-        self._term, self._vote, self._commit = state.term, state.vote, state.commit
+        self._term = state.term
+        self._vote = state.vote
+        self._commit = state.commit
         self._last = (state.entries[-1][1], state.entries[-1][2])
         self._batch = 0
         self._pending: list[Record] = []
@@ -112,7 +114,8 @@ class Wal:
         """Write a repaired log as one new WAL segment; the caller removes the others, and until then the log
         reads as damaged. `batch` is a write number that has never been used. Raises OSError."""
         wal = cls(disk, directory, state, segment_bytes=0)
-        wal.floor, wal._batch = floor, batch
+        wal.floor = floor
+        wal._batch = batch
         watermark.write(disk, directory, wal._next_mark(batch)._replace(boot_id=CLOSED))
         wal._last = state.entries[0][1:]
         pairs = itertools.pairwise(state.entries)
@@ -136,7 +139,9 @@ class Wal:
         relies on it: a member must not acknowledge it, and no later batch may reach the disk without it.
         """
         loaded = _load(disk, directory)
-        state, path, scanned = loaded.state, loaded.segments[-1].path, loaded.last_scan
+        state = loaded.state
+        path = loaded.segments[-1].path
+        scanned = loaded.last_scan
         mark = watermark.read(disk, directory)
         lost = watermark.check_end(path, scanned, mark, disk.boot_id())
         if lost is not None and not may_lose_end:
@@ -145,7 +150,8 @@ class Wal:
             raise damage
         check(state)
         wal = cls(disk, directory, state, segment_bytes)
-        wal._segments, wal._batch = loaded.segments, scanned.last_batch + 1
+        wal._segments = loaded.segments
+        wal._batch = scanned.last_batch + 1
         wal.floor = NOWHERE if mark is None else (lost or mark).floor
         if lost is not None:
             wal._open_mark(lost)  # record the loss before new batches can hide it
@@ -157,7 +163,8 @@ class Wal:
             _log.error(
                 "the disk has lost synced records", file=str(path), offset=scanned.end, entry=lost.last[1]
             )
-            state.term, state.vote = lost.term, lost.vote
+            state.term = lost.term
+            state.vote = lost.vote
             wal.set_hard_state(lost.term, lost.vote)
             wal.sync()
         try:
@@ -197,7 +204,8 @@ class Wal:
         self._last = (index, term)
 
     def set_hard_state(self, term: int, vote: int | None) -> None:
-        self._term, self._vote = term, vote
+        self._term = term
+        self._vote = vote
         self._queue_record(Kind.HARD_STATE, msgpack.packb((term, vote)))
 
     def set_commit(self, index: int) -> None:
