@@ -221,4 +221,4 @@ def test_killed_reset(lan: Lan) -> None:
         survivor.balsa("down", "--now")
         survivor.run("sh", "-c", 'rm -r "$0" && cp -a before "$0"', str(survivor.home))
 
-    sweep(trial, "rename .*/servers.json$", "rename .*before-reset$", "rename .*/store/store-1$", "forked")
+    sweep(trial, "rename .*/servers.json$", "rename .*before-reset-1$", "rename .*/store/store-1$", "forked")

@@ -8,7 +8,6 @@ until a cluster exists. Otherwise the next `balsa up` would start an empty store
 from __future__ import annotations
 
 import contextlib
-import io
 import os
 from pathlib import Path
 
@@ -51,16 +50,20 @@ def _pending(home: Home) -> Path:
 
 
 def _set_aside(home: Home, member: Path, path: Path) -> None:
-    from balsa_store.cli import snapshot_command  # Few starts need this slow import.
+    from balsa_store.backup import recovery, snapshot_file  # Few starts need these slow imports.
+    from balsa_store.mvcc.snapshot import Damaged
+    from balsa_store.raft.errors import StorageError
 
     try:
-        for each in (home.set_aside, path.parent):
-            each.mkdir(mode=0o700, exist_ok=True)
-        with contextlib.redirect_stdout(io.StringIO()):
-            if snapshot_command.main(["save", str(path), f"--data-dir={member}"]):
-                raise ClusterError(
-                    f"cannot read {member}; delete {home.stores}, and run `balsa up --from BACKUP`"
-                )
+        machine, status, _ = recovery.load(member)
+    except (StorageError, Damaged, OSError) as error:
+        raise ClusterError(
+            f"cannot read {member}: {error}; delete {home.stores}, and run `balsa up --from BACKUP`"
+        ) from error
+    try:
+        for directory in (home.set_aside, path.parent):
+            directory.mkdir(mode=0o700, exist_ok=True)
+        snapshot_file.save(path, snapshot_file.of_state(machine, status), is_committed=False)
         write_atomic(_pending(home), b"")
         set_aside.keep(home, _FOLDER)
     except OSError as error:

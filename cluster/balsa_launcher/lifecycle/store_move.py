@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import secrets
 import shlex
 import signal
 from collections.abc import Awaitable, Callable, Iterator
@@ -29,21 +28,28 @@ from balsa_launcher.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec
 from balsa_launcher.components import plan
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
-from balsa_launcher.lifecycle import compaction, etcd, own_data, own_data_move, own_keys, store_reset
+from balsa_launcher.lifecycle import (
+    compaction,
+    etcd,
+    membership,
+    own_data,
+    own_data_move,
+    own_keys,
+    store_reset,
+)
 from balsa_launcher.lifecycle.own_data import OwnData
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import pki, ports, spec_file
 from balsa_launcher.store_access import StoreAccess
 from balsa_launcher.supervisor import fork, store_members
 from balsa_launcher.wording import counted
-from balsa_store.cli import snapshot_command
+from balsa_store.backup import new_members
 from balsa_store.client import KeyValue, Op, PermissionDenied, StoreClient, StoreError, pages
 from balsa_store.client.types import prefix_end
 from balsa_store.member import config_file, flags
 from balsa_store.mvcc.index import TO_THE_END
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
-from balsa_store.raft.membership import Membership
 
 PAGE = 200
 TIMEOUT_S = 60.0  # for one request; members may still be reading their logs
@@ -256,12 +262,11 @@ def _found_store(home: Home, spec: ClusterSpec, own: OwnData) -> None:
     """Write the data directories for the members of a new store that has only the user's own data. Its first
     write will have a revision above that of `own`."""
     machine = own_data.new_store(own, {}, own.revision)
-    peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
+    peers = membership.peer_urls(spec)
     if spec.role.is_server:
-        peers[SHARED_MEMBER] = [spec.url_of(spec.own_server(), STORE_PEERS)]
-    members, seed = Membership.initial(peers, spec.store_token()), secrets.token_bytes()
+        peers[SHARED_MEMBER] = spec.url_of(spec.own_server(), STORE_PEERS)
+    new_members.write_cluster(home.stores, machine, peers, spec.store_token())
     for name in peers:
-        snapshot_command.write_member(home.stores / name, machine, members, seed)
         store_members.mark_as_spare(home.stores / name)  # until the move is done
 
 

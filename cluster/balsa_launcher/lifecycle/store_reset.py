@@ -3,7 +3,7 @@
 The revision is raised and the history dropped, so that every client lists again. No data is deleted. In `store/`:
 
     store-N.rescued            a snapshot of a member that ran without its files
-    store-reset.part/          the new members, being written; the next attempt begins again
+    .store-reset.part/         the new members, being written; the next attempt begins again
     store-reset/               they are complete; the store does not start until all are in their places
     store-N.before-reset-K     what was there before
 """
@@ -11,8 +11,6 @@ The revision is raised and the history dropped, so that every client lists again
 from __future__ import annotations
 
 import os
-import secrets
-import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -28,11 +26,10 @@ from balsa_launcher.lifecycle import membership
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file
 from balsa_launcher.supervisor import store_members
-from balsa_store.backup import etcd_restore, recovery, snapshot_file
+from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
 from balsa_store.cli import snapshot_command
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
-from balsa_store.raft.membership import Membership
 from balsa_store.state.machine import StoreMachine
 
 # This exceeds the revisions that the lost members can have written unseen by the others.
@@ -82,7 +79,6 @@ def replace_store(home: Home, spec: ClusterSpec, machine: StoreMachine, progress
             _install(home, spec, progress)  # Finish an interrupted reset, so that all members have one state.
         if (behind := _highest_revision(home, spec) - machine.store.revision) > 0:
             etcd_restore.bump_revision(machine, behind)
-        home.stores.mkdir(mode=0o700, exist_ok=True)
         _build(home, spec, machine)
         _install(home, spec, progress)
     except (OSError, StorageError, Damaged) as error:
@@ -192,24 +188,21 @@ def _read_copy(directory: Path, urls: Mapping[str, str]) -> _Copy:
 
 def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:
     etcd_restore.bump_revision(machine, REVISION_BUMP)
-    peers = {name: [url] for name, url in membership.peer_urls(spec).items()}
-    ready = store_members.reset_directory(home)
-    shutil.rmtree(draft := ready.with_suffix(".part"), ignore_errors=True)
-    members, seed = Membership.initial(peers, spec.store_token()), secrets.token_bytes()
-    for name in peers:
-        snapshot_command.write_member(draft / name, machine, members, seed)
-    durability.sync_directory(draft)
-    draft.rename(ready)
-    durability.sync_directory(home.stores)
+    with new_members.staged(store_members.reset_directory(home)) as draft:
+        new_members.write_cluster(draft, machine, membership.peer_urls(spec), spec.store_token())
 
 
 def _install(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     ready = store_members.reset_directory(home)
     for new in sorted(ready.iterdir()):
-        for old in (home.stores / new.name, store_members.rescued(home, new.name)):
-            if kept := store_members.set_aside(old, "before-reset"):
-                progress.say(f"the previous data of {new.name} is kept in {kept}")
-        new.rename(home.stores / new.name)
+        keep_previous_data(home, new.name, progress)
+        new_members.publish(new, home.stores / new.name)
     spec_file.write(home, replace(spec, joining=[]))
-    durability.sync_directory(home.stores)
     ready.rmdir()
+
+
+def keep_previous_data(home: Home, name: str, progress: Progress) -> None:
+    """Move a member's data out of the way of a reset, beside the copies from earlier resets. Raises OSError."""
+    for old in (home.stores / name, store_members.rescued(home, name)):
+        if kept := store_members.set_aside(old, "before-reset"):
+            progress.say(f"the previous data of {name} is kept in {kept}")

@@ -2,8 +2,8 @@
 
 A new store of one member gets the data of its most up-to-date member. The revision is raised and the history
 dropped, so that every client lists again. The roster gets a higher epoch, by which machines that come back learn
-that they are out. The previous data stay in `store/`. A machine whose reset was killed after it wrote the roster
-starts only by this command.
+that they are out. The previous data is kept as in `store_reset`. A machine whose reset was killed after it wrote
+the roster starts only by this command.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from balsa_base.program import durability
 from balsa_certs.errors import CertsError
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_launcher.client import ApiClient, ClusterClient, Refused
@@ -23,17 +22,16 @@ from balsa_launcher.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec,
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
 from balsa_launcher.lifecycle.progress import Progress
-from balsa_launcher.lifecycle.store_reset import REVISION_BUMP, newest_state
+from balsa_launcher.lifecycle.store_reset import REVISION_BUMP, keep_previous_data, newest_state
 from balsa_launcher.machines import plan, steps
 from balsa_launcher.machines.plan import Act, Step
 from balsa_launcher.state import pki, roster, spec_file
-from balsa_store.backup import etcd_restore, recovery
-from balsa_store.cli import snapshot_command
+from balsa_store.backup import etcd_restore, new_members
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
 from balsa_store.raft.membership import Membership
 
-_PREVIOUS = ".before-reset"
+_Action = Callable[[Home, ClusterSpec, Step], None]
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 _OF_CONTROL_PLANE = (
     "kube-controller-manager",
@@ -47,7 +45,10 @@ def reset(home: Home, progress: Progress) -> None:
     """Make this machine the only one of the control plane, with a new one-member store built from its own
     data, and leave it stopped. Raises ClusterError."""
     spec = _load_resettable_spec(home)
-    actions = {Act.BUILD_STORE: _build_single_member_store, Act.INSTALL_STORE: _install}
+    actions: dict[Act, _Action] = {
+        Act.BUILD_STORE: _build_single_member_store,
+        Act.INSTALL_STORE: partial(_install, progress),
+    }
     own = {act: partial(_with_lock, action, home, spec) for act, action in actions.items()}
     steps.Command(ClusterClient(home, spec), progress).run(plan.reset, own)
     progress.done("store reset")
@@ -82,9 +83,7 @@ def _load_resettable_spec(home: Home) -> ClusterSpec:
     return spec
 
 
-def _with_lock(
-    action: Callable[[Home, ClusterSpec, Step], None], home: Home, spec: ClusterSpec, step: Step
-) -> None:
+def _with_lock(action: _Action, home: Home, spec: ClusterSpec, step: Step) -> None:
     """Run a step while holding the state directory's lock, so that nothing starts while the store's files
     change.
     """
@@ -99,25 +98,22 @@ def _with_lock(
 
 def _build_single_member_store(home: Home, spec: ClusterSpec, step: Step) -> None:
     assert step.roster is not None
-    own, epoch, present = spec.own_server(), step.roster.epoch, home.stores / SHARED_MEMBER
+    own = spec.own_server()
+    epoch = step.roster.epoch
     if (machine := newest_state(home, spec)) is None:
-        machine, _, _ = recovery.load(present if present.exists() else present.with_suffix(_PREVIOUS))
+        raise ClusterError(
+            f"cannot reset the store: no member in {home.stores} has data; see docs/guides/store-recovery.md"
+        )
     etcd_restore.bump_revision(machine, REVISION_BUMP)
     shutil.rmtree(new := roster.reset_store(home, epoch), ignore_errors=True)
     peers = {member_name(own): [spec.url_of(own, STORE_PEERS)]}
     token = dataclasses.replace(spec, epoch=epoch).store_token()
-    snapshot_command.write_member(new, machine, Membership.initial(peers, token))
-    durability.sync_directory(home.stores)
+    new_members.write(new, machine, Membership.initial(peers, token))
 
 
-def _install(home: Home, spec: ClusterSpec, _: Step) -> None:
-    """Replace this machine's store data with the one-member store that a cluster reset has built, and keep
-    the old data beside it. Data kept by an earlier reset are deleted, since the present store was made from
-    them."""
-    for directory in (home.stores / name for name in spec.store_names()):
-        if directory.exists():
-            shutil.rmtree(directory.with_suffix(_PREVIOUS), ignore_errors=True)
-            directory.rename(directory.with_suffix(_PREVIOUS))
+def _install(progress: Progress, home: Home, spec: ClusterSpec, _: Step) -> None:
+    """Replace this machine's store data with the one-member store that a cluster reset has built."""
+    for name in spec.store_names():
+        keep_previous_data(home, name, progress)
     spec_file.write(home, dataclasses.replace(spec.with_counts({"stores": 1}), joining=[]))
-    roster.reset_store(home, roster.load(home).epoch).rename(home.stores / SHARED_MEMBER)
-    durability.sync_directory(home.stores)
+    new_members.publish(roster.reset_store(home, roster.load(home).epoch), home.stores / SHARED_MEMBER)

@@ -7,11 +7,14 @@ A database is a multiple of 512 bytes long, which is how `etcdctl` tells that th
 
 from __future__ import annotations
 
-import asyncio
+import errno
 import hashlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import closing
 from pathlib import Path
 
+from balsa_base.program import durability
+from balsa_certs.files import PRIVATE_MODE, keep_as_previous
 from balsa_store.auth.messages import AuthState
 from balsa_store.backup import etcd_restore
 from balsa_store.backup.etcd_buckets import EtcdView
@@ -19,8 +22,9 @@ from balsa_store.bbolt.pages import BadFile
 from balsa_store.bbolt.reader import Reader
 from balsa_store.bbolt.writer import Writer
 from balsa_store.mvcc.snapshot import Damaged
-from balsa_store.service.service import StoreService
-from balsa_store.state.machine import StoreMachine
+from balsa_store.raft.interface import RaftStatus
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.state.machine import RELEASE_STEP, StoreMachine
 
 ALIGNMENT_BYTES = 512
 READ_BYTES = 1024 * 1024
@@ -32,17 +36,13 @@ class BadSnapshot(Exception):
     """The file is no snapshot that can be restored; the text says why."""
 
 
-async def blobs(service: StoreService) -> AsyncIterator[tuple[bytes, int]]:
-    """Yield the pieces of a snapshot file, each with the bytes that remain. Other tasks run in between."""
-    await service.between_entries()
-    view = EtcdView(service.machine, service.engine.status())
-    try:
-        for piece, remaining in pieces(view):
-            if piece:
-                yield piece, remaining
-            await asyncio.sleep(0)
-    finally:
-        view.close()
+def of_state(machine: StoreMachine, status: RaftStatus) -> Iterator[bytes]:
+    """Yield the contents of a snapshot file of a member that has stopped."""
+    while machine.release_some(RELEASE_STEP):
+        pass  # Replaying the log has only marked the history as compacted.
+    with closing(EtcdView(machine, status)) as view:
+        for piece, _ in pieces(view):
+            yield piece
 
 
 def pieces(view: EtcdView) -> Iterator[tuple[bytes, int]]:
@@ -70,6 +70,52 @@ def pieces(view: EtcdView) -> Iterator[tuple[bytes, int]]:
     digest.update(piece)
     yield piece, DIGEST_BYTES
     yield digest.digest(), 0
+
+
+def save(path: Path, blobs: Iterable[bytes], *, is_committed: bool) -> Path | None:
+    """Write a snapshot file whole and durably. If the previous file may hold more, keep it and return its new path.
+    Raises OSError, BadSnapshot."""
+    aside = path.with_name(path.name + ".part")
+    try:
+        aside.unlink(missing_ok=True)
+        aside.touch(mode=PRIVATE_MODE)  # the file will hold every Secret
+        with aside.open("wb") as file:
+            file.writelines(blobs)
+            file.flush()
+            durability.sync(file.fileno())
+        check(aside)
+        kept = keep_as_previous(path) if _may_be_better(path, aside, is_committed) else None
+        aside.replace(path)
+        _sync_if_possible(path.parent)
+        return kept
+    finally:
+        aside.unlink(missing_ok=True)
+
+
+def _sync_if_possible(directory: Path) -> None:
+    """Sync a directory, unless the user may only write to it or its file system cannot do that. Raises OSError."""
+    try:
+        OsDisk().sync_dir(directory)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EINVAL, errno.ENOTSUP):
+            raise
+
+
+def _may_be_better(old: Path, new: Path, is_new_committed: bool) -> bool:
+    """Report whether the existing file `old` is worth keeping when the snapshot `new` replaces it: it has a higher
+    revision, or is no readable snapshot. After a data loss, the store that is saved may be an empty one.
+
+    If `new` may include writes that were never committed, its revision proves nothing, so a later last entry counts
+    too.
+    """
+    if not (old.is_file() and old.stat().st_size):
+        return False
+    try:
+        if not is_new_committed and last_entry(old) > last_entry(new):
+            return True
+        return load(old).store.revision > load(new).store.revision
+    except (BadSnapshot, OSError):
+        return True
 
 
 def check(path: Path) -> str:

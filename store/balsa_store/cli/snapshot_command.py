@@ -8,21 +8,15 @@ it is run once for each member. The new cluster's ID depends on the file too, so
 from __future__ import annotations
 
 import argparse
-import errno
 import http.client
-import shutil
 import sys
-from collections.abc import Iterable, Iterator
-from contextlib import closing
+from collections.abc import Iterator
 from pathlib import Path
 
-from balsa_base.program import durability
 from balsa_base.program.flags import RedactingParser
 from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
-from balsa_certs.files import PRIVATE_MODE, keep_as_previous
-from balsa_store.backup import etcd_restore, recovery, snapshot_file
-from balsa_store.backup.etcd_buckets import EtcdView
+from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
 from balsa_store.backup.snapshot_file import BadSnapshot
 from balsa_store.cli import credentials, snapshot_download
 from balsa_store.client import etcdctl_flags
@@ -30,15 +24,8 @@ from balsa_store.member import flags
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
 from balsa_store.raft.membership import Membership
-from balsa_store.raft.storage import origin
-from balsa_store.raft.storage.disk import OsDisk
-from balsa_store.raft.storage.log import RESTORED_INDEX, RESTORED_TERM
-from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
-from balsa_store.service.service import RELEASE_STEP
-from balsa_store.state.machine import StoreMachine
 
 TIMEOUT_S = 60.0
-_DRAFT = ".restore.part"
 _MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
 
 _TEXT = """\
@@ -139,65 +126,17 @@ def _parser() -> argparse.ArgumentParser:
 
 def _save(args: argparse.Namespace) -> None:
     is_running = args.data_dir is None
-    write_file(args.file, _download(args) if is_running else _salvage(args), is_committed=is_running)
+    blobs = _download(args) if is_running else _salvage(args)
+    if kept := snapshot_file.save(args.file, blobs, is_committed=is_running):
+        print(f"The previous file may hold more than this one, and is now {kept}")
     print(f"Snapshot saved at {args.file}")
-
-
-def write_file(path: Path, blobs: Iterable[bytes], *, is_committed: bool) -> None:
-    """Write a snapshot file whole and durably. A previous file that may hold more is kept. Raises OSError,
-    BadSnapshot."""
-    aside = path.with_name(path.name + ".part")
-    try:
-        aside.unlink(missing_ok=True)
-        aside.touch(mode=PRIVATE_MODE)  # the file will hold every Secret
-        with aside.open("wb") as file:
-            file.writelines(blobs)
-            file.flush()
-            durability.sync(file.fileno())
-        snapshot_file.check(aside)
-        if _may_be_better(path, aside, is_new_committed=is_committed):
-            print(f"The previous file may hold more than this one, and is now {keep_as_previous(path)}")
-        aside.replace(path)
-        _sync_if_possible(path.parent)
-    finally:
-        aside.unlink(missing_ok=True)
-
-
-def _sync_if_possible(directory: Path) -> None:
-    """Sync a directory, unless the user may only write to it or its file system cannot do that. Raises OSError."""
-    try:
-        OsDisk().sync_dir(directory)
-    except OSError as error:
-        if error.errno not in (errno.EACCES, errno.EINVAL, errno.ENOTSUP):
-            raise
-
-
-def _may_be_better(old: Path, new: Path, is_new_committed: bool) -> bool:
-    """Report whether the existing file `old` is worth keeping when the snapshot `new` replaces it: it has a higher
-    revision, or is no readable snapshot. After a data loss, the store that is saved may be an empty one.
-
-    If `new` may include writes that were never committed, its revision proves nothing, so a later last entry counts
-    too.
-    """
-    if not (old.is_file() and old.stat().st_size):
-        return False
-    try:
-        if not is_new_committed and snapshot_file.last_entry(old) > snapshot_file.last_entry(new):
-            return True
-        return snapshot_file.load(old).store.revision > snapshot_file.load(new).store.revision
-    except (BadSnapshot, OSError):
-        return True
 
 
 def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
     machine, status, damage = recovery.load(args.data_dir, args.up_to_damage)
     if damage is not None:
         print(f"everything after the damaged record is lost: {damage}", file=sys.stderr)
-    while machine.release_some(RELEASE_STEP):
-        pass  # Replaying the log has only marked the history as compacted.
-    with closing(EtcdView(machine, status)) as view:
-        for piece, _ in snapshot_file.pieces(view):
-            yield piece
+    return snapshot_file.of_state(machine, status)
 
 
 def _download(args: argparse.Namespace) -> Iterator[bytes]:
@@ -221,37 +160,9 @@ def _restore(args: argparse.Namespace) -> None:
     if args.bump_revision:
         etcd_restore.bump_revision(machine, args.bump_revision)
     directory = flags.data_dir(args)
-    is_there = directory.exists()
-    if is_there and not (directory.is_dir() and {each.name for each in directory.iterdir()} <= {_DRAFT}):
+    if not new_members.is_vacant(directory):
         raise FatalError(f"{directory} exists already, and is not an empty directory")
     args.listen_peer_urls = args.initial_advertise_peer_urls
     membership = Membership.initial(flags.initial_cluster(args), args.initial_cluster_token)
-    # A member would take a directory that is half written for an empty one, and begin an empty store.
-    # A directory that exists stays in place, because it may be a mount point.
-    draft = directory / _DRAFT if is_there else directory.with_name(f".{directory.name}.part")
-    shutil.rmtree(draft, ignore_errors=True)
-    write_member(draft, machine, membership, f"{checksum} {args.bump_revision}".encode())
-    if is_there:
-        (draft / "member").rename(directory / "member")
-        draft.rmdir()
-    else:
-        draft.rename(directory)
-    OsDisk().sync_dir(directory if is_there else directory.parent)
+    new_members.write(directory, machine, membership, f"{checksum} {args.bump_revision}".encode())
     print(f"Restored member {args.name} to {directory}")
-
-
-def write_member(directory: Path, machine: StoreMachine, membership: Membership, seed: bytes = b"") -> None:
-    """Create the data directory of one member of a new cluster that begins with this state.
-
-    If an earlier cluster had the same members and token, give all members the same new `seed` for the cluster's ID.
-    """
-    disk, member = OsDisk(), directory / "member"
-    snapshots = SnapshotStore(disk, member / "snap")
-    if seed:
-        origin.write(disk, member, seed)
-    meta = SnapshotMeta(RESTORED_INDEX, RESTORED_TERM, membership)
-    with closing(machine.snapshot()) as view, snapshots.write(meta) as writer:
-        writer.write_all(view.chunks())
-        writer.finish()
-    disk.sync_dir(member)
-    disk.sync_dir(directory)

@@ -3,7 +3,7 @@
 It saves a snapshot of the directory and restores that, as a person would with `balsa store snapshot`. The cluster
 gets a new ID, so the other members of the previous one cannot disturb it. Nothing is deleted:
 
-    new-cluster.part/   being written; the next attempt begins it again
+    .new-cluster.part/  being written; the next attempt begins it again
     new-cluster/        complete; it becomes member/ at any start that finds none
     member.former-N/    what member/ was
 """
@@ -14,13 +14,11 @@ import itertools
 import os
 import secrets
 import shutil
-from contextlib import closing
 from pathlib import Path
 
 from balsa_base.program import logs
 from balsa_base.program.process import FatalError
-from balsa_store.backup import recovery, snapshot_file
-from balsa_store.backup.etcd_buckets import EtcdView
+from balsa_store.backup import new_members, recovery, snapshot_file
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.errors import StorageError
@@ -28,7 +26,7 @@ from balsa_store.raft.membership import Membership
 from balsa_store.raft.storage.directory import has_log, is_newly_restored, lock_directory, open_storage
 from balsa_store.raft.storage.disk import OsDisk
 
-_DRAFT, _READY = "new-cluster.part", "new-cluster"
+_READY = "new-cluster"
 
 _log = logs.get("store")
 
@@ -66,9 +64,10 @@ def _force(data_dir: Path, name: str) -> None:
         return
     lock = lock_directory(data_dir)
     try:
-        config = RaftConfig(name, data_dir / _DRAFT, {name: own.peer_urls}, secrets.token_hex(8))
-        with closing(EtcdView(machine, status)) as view:
-            _write(config, view)
+        shutil.rmtree(data_dir / _READY, ignore_errors=True)
+        with new_members.scratch(data_dir / _READY) as draft:
+            _write(RaftConfig(name, draft, {name: own.peer_urls}, secrets.token_hex(8)), copy)
+            new_members.publish(draft / "member", data_dir / _READY)
         places = (data_dir / f"member.former-{number}" for number in itertools.count(1))
         kept = (data_dir / "member").rename(next(each for each in places if not each.exists()))
     finally:
@@ -76,28 +75,16 @@ def _force(data_dir: Path, name: str) -> None:
     _log.warning("made a new cluster of this member", revision=machine.store.revision, previous_data=kept)
 
 
-def _write(config: RaftConfig, view: EtcdView) -> None:
-    """Write a new one-member data directory by saving `view` as a snapshot and restoring it. That leaves out what
+def _write(config: RaftConfig, copy: recovery.Copy) -> None:
+    """Write a new one-member data directory by saving `copy` as a snapshot and restoring it. That leaves out what
     refers to the previous log, such as sessions.
     """
-    from balsa_store.cli.snapshot_command import write_member  # only this kind of start needs it
-
-    draft, data_dir = config.data_dir, config.data_dir.parent
-    for stale in (draft, data_dir / _READY):
-        shutil.rmtree(stale, ignore_errors=True)
-    draft.mkdir(mode=0o700)
-    snapshot = draft / "snapshot.db"
-    snapshot.touch(mode=0o600)
-    with snapshot.open("wb") as file:
-        file.writelines(piece for piece, _ in snapshot_file.pieces(view))
+    snapshot = config.data_dir / "snapshot.db"
+    snapshot_file.save(snapshot, snapshot_file.of_state(copy.machine, copy.status), is_committed=False)
     membership = Membership.initial(config.initial_members, config.cluster_token)
-    write_member(draft, snapshot_file.load(snapshot), membership)
-    snapshot.unlink()
+    new_members.write(config.data_dir, snapshot_file.load(snapshot), membership)
     # A member without a log finds itself by the peer URLs in its flags, which may be out of date.
     open_storage(config, OsDisk()).log.wal.close()
-    (draft / "member").rename(data_dir / _READY)
-    draft.rmdir()
-    OsDisk().sync_dir(data_dir)
 
 
 def _finish(data_dir: Path) -> None:
@@ -108,8 +95,8 @@ def _finish(data_dir: Path) -> None:
     try:
         if (data_dir / "member").exists():
             shutil.rmtree(data_dir / _READY)
+            OsDisk().sync_dir(data_dir)
         else:
-            (data_dir / _READY).rename(data_dir / "member")
-        OsDisk().sync_dir(data_dir)
+            new_members.publish(data_dir / _READY, data_dir / "member")
     finally:
         os.close(lock)

@@ -6,12 +6,10 @@ of acknowledged writes. So the member writes a snapshot file DIR.rescued, where 
 
 from __future__ import annotations
 
-from contextlib import closing
 from pathlib import Path
 
 from balsa_base.program import logs
 from balsa_store.backup import snapshot_file
-from balsa_store.backup.etcd_buckets import EtcdView
 from balsa_store.service.service import StoreService
 
 _log = logs.get("store")
@@ -23,14 +21,14 @@ def save_if_homeless(data_dir: Path, service: StoreService) -> None:
     data_dir = data_dir.absolute()
     if (data_dir / "member").exists() or not data_dir.parent.is_dir() or service.machine.is_midway:
         return
-    from balsa_store.cli.snapshot_command import write_file  # only this kind of stop needs it
-
     file = data_dir.with_name(f"{data_dir.name}.rescued")
     try:
         data_dir.mkdir(mode=0o700, exist_ok=True)  # for the member's temporary files
-        with closing(EtcdView(service.machine, service.engine.status())) as view:
-            write_file(file, (piece for piece, _ in snapshot_file.pieces(view)), is_committed=True)
+        blobs = snapshot_file.of_state(service.machine, service.engine.status())
+        kept = snapshot_file.save(file, blobs, is_committed=True)
     except OSError as error:
         _log.error("the data directory is gone, and the state cannot be saved", file=file, error=error)
     else:
         _log.warning("the data directory is gone, so the state was saved", file=file)
+        if kept:
+            _log.warning("the previous file may hold more than this one, and was kept", file=kept)

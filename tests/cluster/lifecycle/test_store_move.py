@@ -20,7 +20,7 @@ from balsa_launcher.state import pki, spec_file
 from balsa_launcher.store_access import StoreAccess
 from balsa_launcher.supervisor import fork, store_members
 from balsa_store.auth.messages import AuthState
-from balsa_store.cli import snapshot_command
+from balsa_store.backup import new_members
 from balsa_store.mvcc.messages import Record
 from tests.store.in_memory import MemoryStore
 
@@ -79,7 +79,7 @@ def move(tmp_path, monkeypatch):
         monkeypatch.setattr(owner, name, Mock())
     monkeypatch.setattr(fork, "start", started := Mock())
     monkeypatch.setattr(
-        snapshot_command, "write_member", written := Mock(side_effect=lambda at, *_: at.mkdir(parents=True))
+        new_members, "write", written := Mock(side_effect=lambda at, *_: at.mkdir(parents=True))
     )
     monkeypatch.setattr(own_data, "read", AsyncMock(return_value=own_data.OwnData(7)))
     monkeypatch.setattr(store_move, "_copy", AsyncMock(return_value=(0, 0)))

@@ -13,7 +13,7 @@ from balsa_launcher.lifecycle import own_data, store_reset
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file
 from balsa_launcher.supervisor import store_members
-from balsa_store.backup import recovery
+from balsa_store.backup import new_members, recovery
 from balsa_store.cli import snapshot_command
 from balsa_store.raft.membership import Membership
 
@@ -26,7 +26,7 @@ def state(revision):
 
 def write_member(directory, revision):
     members = Membership.initial({"store-1": ["https://127.0.0.1:1"]}, "token")
-    snapshot_command.write_member(directory, state(revision), members)
+    new_members.write(directory, state(revision), members)
 
 
 def replaced_revision(home):

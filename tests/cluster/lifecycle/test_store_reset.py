@@ -13,7 +13,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.lifecycle.store_reset import REVISION_BUMP
 from balsa_launcher.state import spec_file
 from balsa_launcher.supervisor import store_members
-from balsa_store.backup import etcd_restore, recovery
+from balsa_store.backup import etcd_restore, new_members, recovery
 from balsa_store.cli import snapshot_command
 from balsa_store.raft import RaftConfig
 from balsa_store.raft.interface import Member
@@ -38,7 +38,7 @@ class Stopped:
         members = Membership({**Membership.initial(peers, "t").members, **{each.id: each for each in added}})
         for name, revision in zip(peers, revisions, strict=False):
             machine = etcd_restore.of_values({}, revision - 1)
-            snapshot_command.write_member(self.home.stores / name, machine, members)
+            new_members.write(self.home.stores / name, machine, members)
 
     def reset(self):
         store_reset.reset(self.home, self.spec, Progress(output := io.StringIO(), 0))

@@ -46,7 +46,7 @@ from balsa_launcher.supervisor import network, restart_lock, rolling, scope
 from balsa_node.machine import enrolment
 from balsa_node.machine.membership import Membership
 from balsa_node.network.overlay import probe
-from balsa_store.cli import snapshot_command
+from balsa_store.backup import new_members
 from balsa_store.client import MemberInfo, StoreClient, StoreError
 from balsa_store.raft import membership
 from balsa_store.state.lease_keeper import LeaseKeeper
@@ -218,7 +218,7 @@ class Site:
         if not self.is_on_etcd and not (directory := home.stores / SHARED_MEMBER).exists():
             peers = {member_name(own): [spec.url_of(own)]}
             state = StoreMachine(LeaseKeeper(lambda: 0.0))
-            snapshot_command.write_member(directory, state, membership.Membership.initial(peers, spec.token))
+            new_members.write(directory, state, membership.Membership.initial(peers, spec.token))
         if not any(voters.belongs(each, own) for each in self.members):
             self.members.append(
                 MemberInfo(max(it.id for it in self.members) + 1, member_name(own), [], [], True)

@@ -430,7 +430,7 @@ def test_a_reset_keeps_the_previous_store_and_is_finished_before_any_start(site,
     assert (after.epoch, [each.name for each in (*after.servers, *after.left_out())]) == (2, ["m2", "m1"])
     assert state.store.revision > recovery.REVISION_BUMP
     previous = {
-        name.replace("/store-1/", "/store-1.before-reset/") for name in data if name.startswith("store/")
+        name.replace("/store-1/", "/store-1.before-reset-1/") for name in data if name.startswith("store/")
     }
     assert previous <= second.files().keys()
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
@@ -15,7 +14,6 @@ from balsa_launcher.machines.plan import Act, Step
 from balsa_launcher.state import roster, spec_file
 from balsa_store.backup import recovery as stopped_member
 from balsa_store.mvcc.messages import RangeRequest
-from balsa_store.raft.errors import StorageError
 from tests.cluster.lifecycle.test_shared import SERVERS, home
 from tests.store.stopped import put, write_log
 
@@ -53,13 +51,7 @@ def test_the_machines_that_are_left_out_are_named(home, reset):
     assert "goes on without" not in reset()
 
 
-def test_a_store_that_a_killed_reset_has_moved_aside_is_read_there(reset, monkeypatch):
-    monkeypatch.setattr(recovery.recovery, "load", lambda path: Mock(side_effect=StorageError(path.name))())
-    with pytest.raises(ClusterError, match=r"store-1\.before-reset;"):
-        reset(Act.BUILD_STORE)
-
-
-@pytest.mark.parametrize("first", ["store-1", "store-1.before-reset", "elsewhere"])
+@pytest.mark.parametrize("first", ["store-1", "store-1.before-reset-1", "elsewhere"])
 def test_the_most_up_to_date_member_of_the_machine_is_taken(home, reset, first):
     spec_file.write(home, spec_file.completed(spec_file.load(home).with_counts({"stores": 3})))
     write_log(home.stores / first, [(put(b"refused"), 1)] * 3)
@@ -71,17 +63,34 @@ def test_the_most_up_to_date_member_of_the_machine_is_taken(home, reset, first):
 
 def test_a_killed_installation_is_finished_and_keeps_what_it_has_moved_aside(home, reset):
     roster.write(home, AFTER)
-    for each in (roster.reset_store(home, AFTER.epoch) / "new", home.stores / "store-1.before-reset/old"):
+    for each in (roster.reset_store(home, AFTER.epoch) / "new", home.stores / "store-1.before-reset-1/old"):
         each.mkdir(parents=True)
     reset(Act.INSTALL_STORE)
     assert sorted(str(each.relative_to(home.stores)) for each in home.stores.glob("*/*")) == [
-        "store-1.before-reset/old",
+        "store-1.before-reset-1/old",
         "store-1/new",
     ]
 
 
-def test_an_emptied_member_is_not_replaced_by_the_data_from_before_an_earlier_reset(home, reset):
-    write_log(home.stores / "store-1.before-reset", [(put(b"outdated"), 1)])
-    (home.stores / "store-1").mkdir()
-    with pytest.raises(ClusterError, match="not the data directory of a member"):
+def test_a_reset_keeps_the_copies_of_earlier_resets(home, reset):
+    roster.write(home, AFTER)
+    (roster.reset_store(home, AFTER.epoch) / "new").mkdir(parents=True)
+    for copy in ("store-1.before-reset/first", "store-1.before-reset-1/second", "store-1/third"):
+        (home.stores / copy).mkdir(parents=True)
+    assert f"is kept in {home.stores}/store-1.before-reset-2" in reset(Act.INSTALL_STORE)
+    assert sorted(str(path.relative_to(home.stores)) for path in home.stores.glob("*/*")) == [
+        "store-1.before-reset-1/second",
+        "store-1.before-reset-2/third",
+        "store-1.before-reset/first",
+        "store-1/new",
+    ]
+
+
+@pytest.mark.parametrize("has_directory", [True, False])
+def test_a_lost_member_is_not_replaced_by_the_data_from_before_an_earlier_reset(home, reset, has_directory):
+    for earlier in ("store-1.before-reset", "store-1.before-reset-1"):
+        write_log(home.stores / earlier, [(put(b"outdated"), 1)])
+    if has_directory:
+        (home.stores / "store-1").mkdir()
+    with pytest.raises(ClusterError, match=r"no member in .* has data"):
         reset(Act.BUILD_STORE)

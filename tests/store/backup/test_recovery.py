@@ -186,7 +186,7 @@ async def test_a_stopped_members_log_is_replayed_only_beyond_its_snapshot(
 
 
 async def test_a_backup_of_a_directory_has_no_compacted_values(tls, tmp_path, monkeypatch):
-    monkeypatch.setattr("balsa_store.backup.snapshot_file._RELEASE_STEP", 1)
+    monkeypatch.setattr("balsa_store.backup.snapshot_file.RELEASE_STEP", 1)
     async with running_cluster(tmp_path, tls, 1) as cluster, cluster.client() as client:
         await client.put(b"released in the first step", b"")
         await client.put(b"k", b"an overwritten value")

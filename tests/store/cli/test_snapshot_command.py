@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import orjson
 import pytest
 
-from balsa_store.backup import etcd_restore
+from balsa_store.backup import etcd_restore, new_members
 from balsa_store.cli import snapshot_command
 from balsa_store.client.errors import Compacted
 from balsa_store.client.watch import Watch
@@ -150,7 +150,7 @@ def test_only_an_earlier_snapshot_is_overwritten(tmp_path: Path) -> None:
     def saved(revision: int) -> bytes:
         machine, members = etcd_restore.of_values({}, revision), {"m": ["https://127.0.0.1:1"]}
         directory = tmp_path / str(revision)
-        snapshot_command.write_member(directory, machine, Membership.initial(members, "token"))
+        new_members.write(directory, machine, Membership.initial(members, "token"))
         assert snapshot_command.main(["save", str(file), "--data-dir", str(directory)]) == 0
         return file.read_bytes()
 
@@ -167,7 +167,7 @@ def test_a_restore_that_fails_leaves_no_directory_that_a_member_would_take(
     tmp_path: Path, monkeypatch
 ) -> None:
     machine, members = etcd_restore.of_values({}, 1), {"m": ["https://127.0.0.1:1"]}
-    snapshot_command.write_member(tmp_path / "old", machine, Membership.initial(members, "token"))
+    new_members.write(tmp_path / "old", machine, Membership.initial(members, "token"))
     snapshot_command.main(["save", str(tmp_path / "file"), "--data-dir", str(tmp_path / "old")])
     restore = ["restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new")]
     with monkeypatch.context() as patch:

@@ -107,7 +107,7 @@ def test_a_saved_file_and_the_names_of_new_directories_are_synced(tmp_path, monk
     assert synced[-1] == (tmp_path.stat().st_ino, ["data", "restored", "saved"])
     new_cluster.prepare(data, "A", is_forced=True)
     assert [names for inode, names in synced if inode == data.stat().st_ino] == [
-        ["lock", "member", "new-cluster"],
+        [".new-cluster.part", "lock", "member", "new-cluster"],
         ["lock", "member", "member.former-1"],
     ]
 

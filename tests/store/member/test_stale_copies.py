@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsa_store.backup import etcd_restore, recovery, snapshot_file
+from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
 from balsa_store.cli import snapshot_command
 from balsa_store.member import main, new_cluster
 from balsa_store.mvcc.messages import RangeRequest
@@ -116,7 +116,7 @@ def test_a_directory_without_its_log_fails_verification(without_log: Path) -> No
 
 def test_forcing_a_new_cluster_leaves_a_restored_lone_member_as_it_is_under_any_name(tmp_path: Path) -> None:
     members = Membership.initial({"default": ["https://127.0.0.1:1"]}, "token")
-    snapshot_command.write_member(tmp_path, etcd_restore.of_values({b"key": b""}, 1), members)
+    new_members.write(tmp_path, etcd_restore.of_values({b"key": b""}, 1), members)
     new_cluster.prepare(tmp_path, "m1", is_forced=True)
     assert not (tmp_path / "member.former-1").exists()
 
@@ -129,5 +129,5 @@ def test_forcing_a_new_cluster_finds_the_member_by_its_id(tmp_path: Path) -> Non
 
 
 def test_a_directory_that_is_written_without_a_seed_keeps_the_cluster_id_of_its_flags(tmp_path: Path) -> None:
-    snapshot_command.write_member(tmp_path, etcd_restore.of_values({}, 1), MEMBERS)
+    new_members.write(tmp_path, etcd_restore.of_values({}, 1), MEMBERS)
     assert origin.cluster_id(OsDisk(), tmp_path / "member", MEMBERS.cluster_id) == MEMBERS.cluster_id

@@ -20,7 +20,7 @@ from balsa_launcher.lifecycle.changes import ChangeRequest
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import pki, spec_file
 from balsa_store.auth.messages import AuthState
-from balsa_store.backup import snapshot_file
+from balsa_store.backup import new_members, snapshot_file
 from balsa_store.cli import snapshot_command
 from balsa_store.mvcc.messages import Record
 from balsa_store.raft.membership import Membership
@@ -58,7 +58,7 @@ def backup(tmp_path):
     def write(values, revision=0, own=None):
         shutil.rmtree(member := tmp_path / "member", ignore_errors=True)
         members = Membership.initial({"m": ["https://127.0.0.1:1"]}, "token")
-        snapshot_command.write_member(member, own_data.new_store(own or sample(), values, revision), members)
+        new_members.write(member, own_data.new_store(own or sample(), values, revision), members)
         (path := tmp_path / "backup.db").unlink(missing_ok=True)
         assert snapshot_command.main(["save", str(path), f"--data-dir={member}"]) == 0
         return path

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import fcntl
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -150,7 +149,7 @@ def _fill_new_cluster(saved: SavedCluster, home: Home, spec: ClusterSpec, progre
 async def _unpack_images_and_volumes(
     saved: SavedCluster, home: Home, spec: ClusterSpec, store: Store
 ) -> None:
-    async with locked(store.lock_file, fcntl.LOCK_SH):
+    async with locked(store.lock_file, shared=True):
         async with all_or_none() as tasks:
             images = [(each, tasks.create_task(_keep(saved, each, store))) for each in saved.index.images]
             for name, part in saved.index.directories.items():
@@ -222,9 +221,7 @@ def _objects(saved: SavedCluster, home: Home, spec: ClusterSpec) -> dict[bytes, 
 
 def write_members(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:
     """Write the data directories of a new cluster's store members, which all begin with this state."""
-    from balsa_store.cli import snapshot_command
-    from balsa_store.raft.membership import Membership
+    from balsa_launcher.lifecycle import membership
+    from balsa_store.backup import new_members
 
-    peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
-    for name in peers:
-        snapshot_command.write_member(home.stores / name, machine, Membership.initial(peers, spec.token))
+    new_members.write_cluster(home.stores, machine, membership.peer_urls(spec), spec.store_token())
