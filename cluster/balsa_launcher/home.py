@@ -33,12 +33,11 @@ What is added here is added to `state.layout.MADE` too: `balsa down --delete` re
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import re
-from contextlib import suppress
 from pathlib import Path
 
+from balsa_base.program import file_locks
 from balsa_base.program.waiting import Polls
 from balsa_certs.files import stop_inheritance
 from balsa_launcher.errors import AlreadyRunning, ClusterError, WrongDirectory
@@ -211,12 +210,11 @@ class Home:
         lock lasts while that stays open. Raises AlreadyRunning after `timeout_s`, or WrongDirectory.
         """
         try:
-            descriptor = os.open(self.lock, os.O_RDWR | os.O_CREAT, 0o600)
+            descriptor = file_locks.open_file(self.lock)
         except OSError as error:
             raise self._unusable_directory_error(error) from error
         for _ in Polls(timeout_s, LOCK_INTERVAL_S, stretch=False):
-            with suppress(BlockingIOError):
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if file_locks.try_lock(descriptor):
                 return descriptor
         os.close(descriptor)
         raise AlreadyRunning(
@@ -248,18 +246,9 @@ class Home:
         another user.
         """
         try:
-            descriptor = os.open(self.lock, os.O_RDONLY)
-        except (FileNotFoundError, NotADirectoryError):
-            return False
+            return file_locks.is_held(self.lock)
         except OSError as error:
             raise self._unusable_directory_error(error) from error
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-        finally:
-            os.close(descriptor)
-        return False
 
     def note_pid(self, lock: int) -> None:
         """Write this process's PID into the lock file, to name it as the holder."""

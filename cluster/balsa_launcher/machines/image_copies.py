@@ -9,7 +9,6 @@ count as newer than its original.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 from collections.abc import Callable
 from contextlib import suppress
 from urllib.parse import quote
@@ -121,7 +120,7 @@ class ImageCopies:
                     try:
                         self._store.create()
                         # The lock keeps the archive from being removed.
-                        async with locked(self._store.lock_file, fcntl.LOCK_SH):
+                        async with locked(self._store.lock_file, shared=True):
                             await self._download_image(f"{root}/{quote(name, safe='')}", name, version)
                     except ImagesError as error:
                         log.warning("cannot copy an image", image=name, machine=server.name, reason=error)

@@ -7,13 +7,13 @@ rollout: the others run on as before.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 
+from balsa_base.program import file_locks
 from balsa_base.program.overload import Deadline
 from balsa_base.program.waiting import Polls
 from balsa_launcher import control, health
@@ -106,7 +106,7 @@ def turn(home: Home, waiting: Waiting) -> Iterator[None]:
     block runs. The lock is on the directory of the logs, which always exists."""
     lock = os.open(home.logs, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        while not _try_lock(lock):
+        while not file_locks.try_lock(lock):
             waiting("another restart")
             time.sleep(POLL_INTERVAL_S)
         yield
@@ -116,11 +116,7 @@ def turn(home: Home, waiting: Waiting) -> Iterator[None]:
 
 def is_under_way(home: Home) -> bool:
     """Tell whether a rolling restart of the cluster's processes is under way, by trying its lock."""
-    lock = os.open(home.logs, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        return not _try_lock(lock)
-    finally:
-        os.close(lock)
+    return file_locks.is_held(home.logs)
 
 
 def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
@@ -243,11 +239,3 @@ def _at_present_port(client: ClusterClient, row: Row) -> ClusterClient:
         return client
     ports = {**client.spec.ports, f"{row['name']}/client": row["port"]}
     return ClusterClient(client.home, replace(client.spec, ports=ports))
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True

@@ -7,13 +7,12 @@ written again if they are still in the store's history. Otherwise the next file 
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from balsa_base.program import durability
+from balsa_base.program import durability, file_locks
 from balsa_control_plane.journal.encoder import Encoder, Recorded
 from balsa_control_plane.journal.format import SUFFIX, Changes, Head, Kind, frames
 from balsa_control_plane.journal.sealing import Seal
@@ -200,10 +199,4 @@ def take_lock(directory: Path) -> int | None:
 
     Raises OSError.
     """
-    descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        os.close(descriptor)
-        return None
-    return descriptor
+    return file_locks.take(directory / LOCK)

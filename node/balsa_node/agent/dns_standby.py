@@ -6,13 +6,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import fcntl
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-from balsa_base.program import process
+from balsa_base.program import file_locks, process
 from balsa_base.program.flags import Parser
 from balsa_base.program.process import Lifecycle
 from balsa_certs.kubeconfig import KubeConfig
@@ -46,12 +45,10 @@ def parser() -> Parser:
 async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     path = args.network_directory / SOCKET_NAME
     with (
-        path.with_suffix(".lock").open("a") as lock,
+        file_locks.opened(path.with_suffix(".lock")) as lock,
         socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener,
     ):
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not file_locks.try_lock(lock):
             return  # the machine has one already
         path.unlink(missing_ok=True)
         with linux.short_path(path.parent, path.name) as short:

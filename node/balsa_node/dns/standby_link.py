@@ -9,7 +9,6 @@ In an upgrade the two sides are of different releases, so a new field needs a de
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
@@ -17,7 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from balsa_base.program import logs
+from balsa_base.program import file_locks, logs
 from balsa_node import linux
 from balsa_node.network.held_sockets import until_readable
 
@@ -75,11 +74,9 @@ class StandbyLink:
                 delay_s = _FIRST_DELAY_S
             with ExitStack() as stack:
                 try:
-                    lock = stack.enter_context((self._directory / _START_LOCK).open("a"))
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    await self._start()
-                except BlockingIOError:
-                    pass  # another agent is starting it
+                    lock = stack.enter_context(file_locks.opened(self._directory / _START_LOCK))
+                    if file_locks.try_lock(lock):  # otherwise another agent is starting it
+                        await self._start()
                 except OSError as error:
                     log.warning("cannot start the DNS standby", error=str(error))
                 await asyncio.sleep(delay_s)

@@ -7,7 +7,6 @@ names its images at its end.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import hashlib
 import posixpath
 from collections.abc import Callable, Iterator, Sequence
@@ -188,7 +187,7 @@ async def load(
     is the image's ID in the engine that exported the archive. Raises ImagesError or OSError.
     """
     store.create()
-    async with locked(store.lock_file, fcntl.LOCK_SH):
+    async with locked(store.lock_file, shared=True):
         with _plain(store, file) as plain:
             archive = Archive(plain)
             try:

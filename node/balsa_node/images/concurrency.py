@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
-import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+from balsa_base.program import file_locks
 from balsa_node.images.errors import ImagesError
 
 INTERVAL_S = 0.05
@@ -28,16 +27,9 @@ async def all_or_none() -> AsyncIterator[asyncio.TaskGroup]:
 
 
 @contextlib.asynccontextmanager
-async def locked(file: Path, kind: int = fcntl.LOCK_EX) -> AsyncIterator[None]:
+async def locked(file: Path, *, shared: bool = False) -> AsyncIterator[None]:
     """Hold a file lock, polling for it so that the event loop is not blocked while another process has it."""
-    descriptor = os.open(file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        while True:
-            try:
-                fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
-                break
-            except BlockingIOError:
-                await asyncio.sleep(INTERVAL_S)
+    with file_locks.opened(file) as descriptor:
+        while not file_locks.try_lock(descriptor, shared=shared):  # noqa: ASYNC110 - a lock has no event
+            await asyncio.sleep(INTERVAL_S)
         yield
-    finally:
-        os.close(descriptor)

@@ -8,7 +8,6 @@ loaded is unpacked again from what lies here, one file for each layer, by its di
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import shutil
 from pathlib import Path
 
@@ -70,7 +69,7 @@ async def restore(store: Store, image_id: str) -> None:
             if not store.layers.has(diff_id):
                 await unpacker.unpack(Part(store.packed_layer(diff_id)), diff_id)
 
-    async with locked(store.lock_file, fcntl.LOCK_SH):
+    async with locked(store.lock_file, shared=True):
         if not store.is_packed(image_id):
             raise PullFailed("the image has to be loaded again: its files belong to other users than now")
         async with all_or_none() as tasks:

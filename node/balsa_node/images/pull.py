@@ -4,7 +4,6 @@ is fetched."""
 from __future__ import annotations
 
 import asyncio
-import fcntl
 from collections.abc import Callable, Collection, Sequence
 
 from balsa_node.images import credentials as credentials_
@@ -126,7 +125,7 @@ class Puller:
         by_digest = f"{repository(reference)}@{digest}"
         was_known = self._store.find(by_digest) is not None
         # Nodes that want the same image take turns, so that only the first one fetches its manifest.
-        async with locked(self._store.lock_file, fcntl.LOCK_SH), locked(self._store.lock_of(digest)):
+        async with locked(self._store.lock_file, shared=True), locked(self._store.lock_of(digest)):
             known = self._store.find(by_digest)
             is_private = self._store.pulled_with(known.id, reference) if known else ()
             # The registry has just accepted these credentials, if another node used them while this one waited.

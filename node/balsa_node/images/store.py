@@ -22,7 +22,6 @@ file changes what a name means to other clusters. Of two records for a name, the
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import hashlib
 import json
 import os
@@ -33,7 +32,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from balsa_base.program import user_directories
+from balsa_base.program import file_locks, user_directories
 from balsa_certs.files import remove_abandoned, write_atomic
 from balsa_node.images import go_json, powers, uses
 from balsa_node.images.documents import CONTAINER_DEFAULTS
@@ -214,8 +213,7 @@ class Store:
     def _changing_documents(self) -> Iterator[None]:
         """Keep other processes from changing an image's document between a read and the following write."""
         self._images.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with (self.root / "documents.lock").open("a") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with file_locks.held(self.root / "documents.lock"):
             yield
 
     def _update(self, image_id: str, fields: Mapping[str, Any]) -> None:
@@ -342,16 +340,8 @@ class Store:
     @contextlib.contextmanager
     def _alone(self) -> Iterator[bool]:
         """Try to lock the store exclusively, and yield whether that worked. While it is held, no image is added."""
-        descriptor = os.open(self.lock_file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                is_alone = True
-            except BlockingIOError:
-                is_alone = False
-            yield is_alone
-        finally:
-            os.close(descriptor)
+        with file_locks.opened(self.lock_file) as descriptor:
+            yield file_locks.try_lock(descriptor)
 
 
 def _file_name(name: str) -> str:

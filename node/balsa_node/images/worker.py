@@ -11,7 +11,6 @@ One JSON document a line, on standard input, which is a socket. It ends when the
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import json
 import os
 import signal
@@ -93,7 +92,7 @@ async def _take(store: Store, reference: str, engine: Engine, engine_id: str) ->
     """Copy an image from a container engine of this machine into the store."""
     from balsa_node.images import archive  # imported late, as few machines need it
 
-    async with locked(store.lock_file, fcntl.LOCK_SH):
+    async with locked(store.lock_file, shared=True):
         file = store.spool()
         try:
             await asyncio.to_thread(engine.export, reference, file)

@@ -20,6 +20,8 @@ from typing import NamedTuple
 
 import orjson
 
+from balsa_base.program import file_locks
+
 LOCK = "node-ports.lock"  # beside the nodes' directories: the agents of one cluster share it
 
 
@@ -88,11 +90,7 @@ class HostOwner:
             self._fd = -1
 
     def _try_lock(self) -> bool:
-        fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            os.close(fd)
+        if (fd := file_locks.take(self._path)) is None:
             return False
         self._fd = fd
         self.note(())

@@ -11,7 +11,6 @@ or another artifact is held as an image that never becomes whole.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import hashlib
 import os
 import re
@@ -139,7 +138,7 @@ class Repositories:
             raise Refused(400, "DIGEST_INVALID", f"the content has the digest {digest}")
         if len(self._unpacking) >= MAX_UNPACKING:
             raise Refused(429, "TOOMANYREQUESTS", f"{MAX_UNPACKING} images wait to be unpacked")
-        async with locked(self._store.lock_file, fcntl.LOCK_SH):
+        async with locked(self._store.lock_file, shared=True):
             write_atomic(self._pending_blob_path(digest), content)
             try:
                 await self._keep(name, digest, has_tag=reference != digest)
@@ -189,7 +188,7 @@ class Repositories:
         """
 
         async def unpack() -> None:
-            async with locked(self._store.lock_file, fcntl.LOCK_SH), self._turn:
+            async with locked(self._store.lock_file, shared=True), self._turn:
                 await archive.keep(self._store, image, is_loaded=False)
 
         def ended(_: object) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
@@ -146,7 +145,7 @@ async def test_nothing_is_removed_while_an_image_is_added(
     """Its layers belong to no image yet."""
     await node().pull(registry.push("shop:1", IMAGE), True)
     uses.Uses(store.root, store.root).replace([])
-    async with locked(store.lock_file, fcntl.LOCK_SH):
+    async with locked(store.lock_file, shared=True):
         assert store.sweep() == 0
         with pytest.raises(InUse, match="being pulled"):
             store.remove_unused(IMAGE.id)

@@ -10,12 +10,13 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 import msgspec
 
 from balsa_base.encodings import format_number
+from balsa_base.program import file_locks
 from balsa_base.program.waiting import Polls
 from balsa_certs.files import write_atomic
 from balsa_control_plane.api import meta
@@ -209,7 +210,7 @@ def opened(home: Home, file: Path | None, progress: Progress) -> Iterator[Invent
     """Lock and yield the inventory (the record of what `balsa up` has applied) of a cluster file, and save it
     when the block ends. Raises ClusterError."""
     try:
-        lock = os.open(home.applied_lock, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        lock = file_locks.open_file(home.applied_lock)
     except OSError as error:
         raise ClusterError(f"cannot open {home.applied_lock}: {error.strerror}") from error
     try:
@@ -227,8 +228,8 @@ def _acquire(lock: int, progress: Progress) -> None:
     """Wait for the file lock that lets only one `balsa up` at a time apply manifests. Helm inherits it, and
     so holds it for as long as it outlives a killed command. Raises ClusterError after a timeout."""
     for _ in Polls(_LOCK_TIMEOUT_S, _LOCK_POLL_S, stretch=False):
-        with suppress(BlockingIOError):
-            return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if file_locks.try_lock(lock):
+            return
         progress.waiting("another `balsa up`")
     raise ClusterError("another `balsa up`, or the helm that it has started, is still applying manifests")
 

@@ -10,14 +10,13 @@ builder/<kind>/                  for these privileges, as the store's layers are
 
 from __future__ import annotations
 
-import fcntl
-import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import msgspec
 
+from balsa_base.program import file_locks
 from balsa_base.program.waiting import Polls
 from balsa_certs.files import write_atomic
 from balsa_launcher.errors import ClusterError
@@ -94,15 +93,11 @@ def prune(store: Store, waiting: Callable[[str], None]) -> int:
 @contextmanager
 def _locked(store: Store, waiting: Callable[[str], None]) -> Iterator[Path]:
     (root := store.root.resolve() / "builder").mkdir(exist_ok=True)
-    lock = os.open(root / "lock", os.O_RDWR | os.O_CREAT, 0o600)
-    try:
+    with file_locks.opened(root / "lock") as lock:
         for _ in Polls(_LOCK_TIMEOUT_S, _LOCK_POLL_S, stretch=False):
-            with suppress(BlockingIOError):
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if file_locks.try_lock(lock):
                 break
             waiting("another build")
         else:
             raise ClusterError("another build is still under way")
         yield root / store.layers.directory.name
-    finally:
-        os.close(lock)

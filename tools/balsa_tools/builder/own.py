@@ -8,7 +8,6 @@ would, and no credential enters the container.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -77,7 +76,7 @@ async def _in_container(
     ]
     async with (
         asyncio.timeout(builds.TIMEOUT_S),
-        locked(store.lock_file, fcntl.LOCK_SH),
+        locked(store.lock_file, shared=True),
         container.running(opened.runtime, home, store, image, mounts, environment) as running,
     ):
         kind = BuildKitSession if is_buildkit else BuildahSession

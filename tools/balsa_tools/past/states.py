@@ -6,12 +6,12 @@ nothing is imported here that one does not need to ask it."""
 
 from __future__ import annotations
 
-import fcntl
 import os
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
+from balsa_base.program import file_locks
 from balsa_launcher import control
 from balsa_launcher.errors import NotRunning
 from balsa_launcher.home import Home
@@ -47,16 +47,13 @@ def _ask(home: Home, wanted: server.Message) -> server.Message:
         spec_file.require_api("the journal")
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
     home.past.mkdir(mode=0o700, exist_ok=True)
-    lock = os.open(home.past / "lock", os.O_RDWR | os.O_CREAT, 0o600)
-    fcntl.flock(lock, fcntl.LOCK_EX)  # only one of several commands starts the server
-    try:
-        return server.ask(home.past, wanted)
-    except server.NoServer:
-        (home.past / server.CONTROL).unlink(missing_ok=True)
-        pid = _start_past_server(home)
-        return server.ask_new(home.past, pid, home.log_of(server.PROGRAM), wanted)
-    finally:
-        os.close(lock)
+    with file_locks.held(home.past / "lock"):  # only one of several commands starts the server
+        try:
+            return server.ask(home.past, wanted)
+        except server.NoServer:
+            (home.past / server.CONTROL).unlink(missing_ok=True)
+            pid = _start_past_server(home)
+            return server.ask_new(home.past, pid, home.log_of(server.PROGRAM), wanted)
 
 
 def _start_past_server(home: Home) -> int:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import fcntl
 import hashlib
 import json
 import os
@@ -18,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
-from balsa_base.program import durability
+from balsa_base.program import durability, file_locks
 from balsa_certs.files import keep_as_previous, remove_abandoned
 from balsa_control_plane.apiserver.storage import keys
 from balsa_launcher import health, settings
@@ -351,8 +350,7 @@ def _glob_names(home: Home, globs: Iterable[str], pattern: str) -> list[str]:
 def _add_images(home: Home, wanted: set[str], out: BinaryIO, meter: _Meter) -> list[Image]:
     store = Store(directory(), home.images)
     store.create()
-    with store.lock_file.open("a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_SH)  # no layer is removed meanwhile
+    with file_locks.held(store.lock_file, shared=True):  # no layer is removed meanwhile
         names: dict[str, list[Name]] = {}
         for name in filter(None, map(store.name_of, sorted(_normalize_image_names(wanted)))):
             names.setdefault(name.id, []).append(name)

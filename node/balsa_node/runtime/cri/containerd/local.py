@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import hashlib
 import os
 import re
@@ -16,6 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 
+from balsa_base.program import file_locks
 from balsa_base.program.installation import child_command
 from balsa_node import linux
 from balsa_node.images import hosts
@@ -176,17 +176,7 @@ def end(directory: Path) -> None:
 def is_kept(directory: Path) -> bool:
     """Return whether the process that supervises containerd (its keeper) is running. Only then does the PID
     in its file belong to it."""
-    try:
-        lock = os.open(directory / keeper.LOCK, os.O_RDONLY | os.O_CLOEXEC)
-    except FileNotFoundError:
-        return False
-    try:
-        fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    finally:
-        os.close(lock)
-    return False
+    return file_locks.is_held(directory / keeper.LOCK)
 
 
 def _cgroup_of(directory: Path) -> str:

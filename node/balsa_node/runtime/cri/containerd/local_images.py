@@ -7,7 +7,6 @@ come to stand for another one. So it does not matter whether the image or the no
 from __future__ import annotations
 
 import asyncio
-import fcntl
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
 from functools import partial
@@ -77,7 +76,7 @@ class LocalImages:
 
     async def _import_image(self, reference: str, source_id: str, engine: Engine | None) -> str:
         self._store.create()
-        async with locked(self._store.lock_file, fcntl.LOCK_SH):
+        async with locked(self._store.lock_file, shared=True):
             exported, archive = self._store.spool(), self._store.spool()
             try:
                 if engine is None:
