@@ -14,15 +14,15 @@ QUOTA_REMEDY = (
 _CORRUPT = re.compile(r"memberID:(\d+) alarm:CORRUPT\s*")
 
 
-def remedy(error: str) -> str:
-    """Say what to do if one of the errors in a member's status is the NOSPACE alarm, or else return ""."""
-    return manual.located(f"Writes are refused: {QUOTA_REMEDY}.") if "alarm:NOSPACE" in error else ""
+def remedy(error: str) -> str | None:
+    """Say what to do if one of the errors in a member's status is the NOSPACE alarm, or else return None."""
+    return manual.located(f"Writes are refused: {QUOTA_REMEDY}.") if "alarm:NOSPACE" in error else None
 
 
-def explained(error: str, names: Mapping[int, str]) -> str:
-    """Explain one of the errors in a member's status if it is the CORRUPT alarm, or else return ""."""
+def explained(error: str, names: Mapping[int, str]) -> str | None:
+    """Explain one of the errors in a member's status if it is the CORRUPT alarm, or else return None."""
     if (alarm := _CORRUPT.fullmatch(error)) is None:
-        return ""
+        return None
     cause = "the members' keys differ, and no majority agrees"
     if member_id := int(alarm[1]):
         cause = f"the keys of {names.get(member_id) or f'member {member_id:x}'} differ from the majority's"

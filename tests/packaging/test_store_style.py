@@ -43,6 +43,21 @@ def knows_data_versions(node: ast.AST) -> bool:
     return "capability.since" in text or bool(A_VERSION.search(text) and not A_KEYS_VERSION.search(text))
 
 
+def is_vague_name(node: ast.AST) -> bool:
+    match node:
+        case ast.Name(id=name, ctx=ast.Store()) | ast.arg(arg=name) | ast.MatchAs(name=name):
+            return name in ("each", "found")
+    return False
+
+
+def assigns_several_things(node: ast.AST) -> bool:
+    """Tell whether the node is like `a, b = x, y`. A swap needs that form."""
+    match node:
+        case ast.Assign(targets=[ast.Tuple(elts=targets)], value=ast.Tuple(elts=values)):
+            return sorted(map(ast.unparse, targets)) != sorted(map(ast.unparse, values))
+    return False
+
+
 @pytest.mark.parametrize(
     ("rule", "source", "is_broken"),
     [
@@ -51,6 +66,11 @@ def knows_data_versions(node: ast.AST) -> bool:
         (knows_data_versions, "capability.since == 4", True),
         (knows_data_versions, "data_version.SESSIONS_VERSION", True),
         (knows_data_versions, "record.version == 0", False),
+        (is_vague_name, "[each.key for each in records]", True),
+        (is_vague_name, "lambda found: 0", True),
+        (assigns_several_things, "a, b = 1, 2", True),
+        (assigns_several_things, "a, b = b, a", False),
+        (assigns_several_things, "a, b = divmod(7, 2)", False),
     ],
 )
 def test_a_rule_notices(rule: Callable[[ast.AST], bool], source: str, is_broken: bool) -> None:
@@ -60,3 +80,13 @@ def test_a_rule_notices(rule: Callable[[ast.AST], bool], source: str, is_broken:
 @pytest.mark.slow
 def test_one_module_knows_the_data_versions() -> None:
     assert places(knows_data_versions, outside=("data_version.py", *OTHER_VERSIONS)) == []
+
+
+@pytest.mark.slow
+def test_names_say_what_they_hold() -> None:
+    assert places(is_vague_name) == []
+
+
+@pytest.mark.slow
+def test_a_statement_assigns_one_thing() -> None:
+    assert places(assigns_several_things) == []

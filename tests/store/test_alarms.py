@@ -16,4 +16,5 @@ def test_the_corrupt_alarm_names_its_member(error, cause):
 
 
 def test_other_errors_speak_for_themselves():
-    assert explained("memberID:7 alarm:NOSPACE ", {7: "m1"}) == explained("etcdserver: no leader", {}) == ""
+    assert explained("memberID:7 alarm:NOSPACE ", {7: "m1"}) is None
+    assert explained("etcdserver: no leader", {}) is None

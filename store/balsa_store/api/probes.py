@@ -46,15 +46,15 @@ class Probes:
         reason = await self._unhealthy(set(asked.get("exclude", ())), asked.get("serializable") == ["true"])
         self._service.counters.health_failures += bool(reason)
         self._service.counters.health_successes += not reason
-        body = {"health": "true" if not reason else "false", "reason": reason}
+        body = {"health": "true" if not reason else "false", "reason": reason or ""}
         return Response(200 if not reason else 503, orjson.dumps(body))
 
-    async def _unhealthy(self, excluded: set[str], serializable: bool) -> str:
+    async def _unhealthy(self, excluded: set[str], serializable: bool) -> str | None:
         if alarms := {str(kind) for _, kind in self._service.machine.alarms} - excluded:
             return "ALARM " + ",".join(sorted(alarms))
         return await self._unreadable(serializable)
 
-    async def _unreadable(self, serializable: bool = False) -> str:
+    async def _unreadable(self, serializable: bool = False) -> str | None:
         try:
             if not serializable:
                 self._service.require_leader()
@@ -62,7 +62,7 @@ class Probes:
             await self._service.as_member().range(request)
         except RequestError as error:
             return f"RANGE ERROR:{error}"
-        return ""
+        return None
 
     async def _live(self, _: bytes) -> Response:
         return Response(200, b"ok\n", "text/plain")

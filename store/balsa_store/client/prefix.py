@@ -15,9 +15,7 @@ class Renaming:
 
     def __init__(self, prefixes: Mapping[bytes, bytes]) -> None:
         self._there = dict(prefixes)
-        self._here = {
-            there: here for here, there in sorted(prefixes.items(), key=lambda prefixes: -len(prefixes[1]))
-        }
+        self._here = {there: here for here, there in sorted(prefixes.items(), key=lambda pair: -len(pair[1]))}
 
     def stored(self, key: bytes) -> bytes:
         return _renamed(key, self._there)

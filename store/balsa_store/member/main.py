@@ -3,7 +3,7 @@
 Start: flags → TLS → engine (which loads what is on the disk) → client listener, once the member takes part. Stop:
 no new connections, what is in flight is answered, the leader hands over, the log is closed. If the engine fails
 the process ends with its reason; whoever supervises it starts it again. A member that the cluster does without
-ends with a status of its own (`endings`), or comes back as a new one (`rejoin`).
+ends with a status of its own (`exit_statuses`), or comes back as a new one (`rejoin`).
 """
 
 from __future__ import annotations

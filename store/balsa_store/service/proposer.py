@@ -88,8 +88,7 @@ class Proposer:
         self._slice_turn = asyncio.Lock()  # at most one waiter for each call in flight
         self._raft_status: RaftStatus | None = None
         self._raft_status_at = 0.0
-        # The view for a client that is identified by the common name of its certificate.
-        self.for_certificate: Callable[[str], Self] = lru_cache(_CACHED_CERTIFICATES)(self.on_behalf_of)
+        self._views: Callable[[str], Any] = lru_cache(_CACHED_CERTIFICATES)(self.on_behalf_of)
 
     def share_with(self, service: Proposer) -> None:
         """Use the counters and the limits on concurrent work of another service of the same member."""
@@ -104,6 +103,11 @@ class Proposer:
         view = copy.copy(self)
         view._user = user
         view.token = None
+        return view
+
+    def for_certificate(self, common_name: str) -> Self:
+        """Return the view for a client that is identified by its certificate."""
+        view: Self = self._views(common_name)
         return view
 
     def with_token(self, token: Token) -> Self:

@@ -86,8 +86,8 @@ class StoreService(Proposer):
         if self.machine.auth.enabled:
             self._authorize(RangeRequest(key, range_end))
 
-    def watch_refusal(self, key: bytes, range_end: bytes) -> str:
-        """Return why the caller may not watch this key range, or "" if it may.
+    def watch_refusal(self, key: bytes, range_end: bytes) -> str | None:
+        """Return why the caller may not watch this key range, or None if it may.
 
         The text includes the gRPC code as Go prints it, by which etcd's clients tell cancel reasons apart.
         """
@@ -96,7 +96,7 @@ class StoreService(Proposer):
         except RequestError as error:
             name = error.code.name.title().replace("_", "")
             return f"rpc error: code = {name} desc = {error}"
-        return ""
+        return None
 
     # -- keys and values --
 

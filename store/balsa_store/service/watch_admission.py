@@ -25,7 +25,7 @@ class WatchAdmission:
         self._stream = stream
         self._confirming: asyncio.Task[None] | None = None
 
-    def refusal(self, spec: Spec) -> str:
+    def refusal(self, spec: Spec) -> str | None:
         return self._service.watch_refusal(spec.key, spec.range_end)
 
     async def catch_up(self, specs: Iterable[Spec]) -> bool:
@@ -52,7 +52,7 @@ class WatchAdmission:
                 await asyncio.sleep(LEADER_CHECK_S)
                 continue
             for watcher in watchers:
-                hub.confirm(watcher, self.refusal(watcher.spec) if watcher in self._stream.paused else "")
+                hub.confirm(watcher, self.refusal(watcher.spec) if watcher in self._stream.paused else None)
 
     async def _try_to_catch_up(self, timeout_s: float | None) -> bool:
         if not self._service.has_leader:

@@ -97,6 +97,7 @@ class WatchSession(ABC):
                     self._writer.result()  # raises what has ended it
                 check_leader()
                 self._wake.clear()
+                # Take no requests while the client does not read the answers, so that the outbox stays bounded.
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
                 if messages := list(islice(iter(self.take, None), room)):
                     specs = [
@@ -134,6 +135,7 @@ class WatchSession(ABC):
                         await asyncio.sleep(0)
             if pieces:
                 await self.write(b"".join(pieces))
+            # `on_ready` is not called for history that is still to be sent, so only yield to other tasks.
             if self._hub.sync(self._watch) or not self._watch.is_idle:
                 await asyncio.sleep(0)
             else:

@@ -168,7 +168,7 @@ class WatchHub:
                 stream.unsynced.pop(watcher, None)
                 stream.paused.add(watcher)
 
-    def confirm(self, watcher: Watcher, refusal: str) -> None:
+    def confirm(self, watcher: Watcher, refusal: str | None) -> None:
         """Let an unconfirmed watcher continue where it was paused, or cancel it if there is a refusal."""
         stream = watcher.stream
         if watcher not in stream.unconfirmed:
@@ -197,6 +197,7 @@ class WatchHub:
         revision = events[-1].record.mod_revision
         for spec, wanted in self._events_by_spec(events).items():
             batch = make_batch(wanted, spec.prev_kv)
+            # Iterate over a copy, because a watcher that falls behind leaves its group.
             for watcher in list(self._groups[spec]):
                 self._offer_batch(watcher, batch, revision)
 
@@ -218,6 +219,7 @@ class WatchHub:
         revision = self._store.revision
         self._gathered = None
         self._late = {}
+        # A group that was formed midway has missed a part of the revision, so it reads it all from history.
         behind = [watcher for spec in late for watcher in self._groups.get(spec, ())]
         for watcher in behind:
             self._fall_behind(watcher, max(watcher.next_revision, revision))
@@ -249,6 +251,7 @@ class WatchHub:
                 return
             batch = make_batch(events, batch.prev_kv)
             first = events[0].record.mod_revision
+        # A slow client must not hold back the others. It gets these events from history once it has room.
         if not watcher.stream.has_room:
             self._fall_behind(watcher, first)
             return
@@ -276,6 +279,7 @@ class WatchHub:
         Return how many changes were examined, at least 1, or 0 if it was cancelled for a compaction.
         """
         try:
+            # A compaction may have overtaken the backlog. Fetching it again then raises Compacted.
             if watcher.backlog is None or watcher.next_revision < self._store.compact_revision:
                 watcher.backlog = self._backlog(watcher)
         except Compacted:
@@ -288,6 +292,7 @@ class WatchHub:
         backlog.position += len(changes)
         wanted = [record.plain() for record in changes if spec.wants(record)]
         extend_batch(batch, [Event(r, self._store.previous(r) if spec.prev_kv else None) for r in wanted])
+        # A slice can end inside a revision, so nothing is sent before the whole backlog has been examined.
         if backlog.position == len(backlog.changes):
             watcher.backlog = None
             watcher.next_revision = max(watcher.next_revision, backlog.reached + 1)
@@ -295,6 +300,7 @@ class WatchHub:
                 watcher.notified = True
                 response = WatchResponse(watcher.id, backlog.reached, batch, may_fragment=watcher.fragment)
                 watcher.stream.put(response)
+        # The store may have changed since the backlog was fetched. The watcher then needs another turn.
         if watcher.backlog is None and backlog.reached == self._store.revision:
             self._add_synced(watcher)
         else:
@@ -307,6 +313,7 @@ class WatchHub:
         # The watcher of a quiet key resumes from long ago, and must not cost a busy store all that happened since.
         only_key = None if spec.range_end else spec.key
         changes = self._store.kept_history(watcher.next_revision, SYNC_CHANGES, only_key)
+        # Fewer changes than the limit mean that the history has no more up to the current revision.
         reached = changes[-1].mod_revision if len(changes) >= SYNC_CHANGES else self._store.revision
         return Backlog(changes, reached, make_batch([], spec.prev_kv))
 
@@ -340,6 +347,7 @@ class WatchHub:
         self._send_progress_if_synced(stream)
 
     def _send_progress_if_synced(self, stream: WatchStream) -> None:
+        # The notification promises that all events up to its revision were sent, which is false for these.
         if not stream.progress_wanted or stream.unsynced or stream.paused:
             return
         stream.progress_wanted = False

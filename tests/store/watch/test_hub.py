@@ -440,7 +440,7 @@ def test_a_watcher_that_is_confirmed_without_a_pause_gets_each_event_once(bench:
     watcher = bench.hub.create(bench.stream, Spec(b"a", b"c"), 0, False)
     bench.hub.mark_unconfirmed(watcher)
     bench.put(b"a")
-    bench.hub.confirm(watcher, "")
+    bench.hub.confirm(watcher, None)
     assert told(bench.drain()) == ["created", "+a@2"]
 
 
@@ -451,7 +451,7 @@ def test_a_watcher_that_is_paused_twice_misses_no_event(bench: Bench) -> None:
         bench.hub.pause_unconfirmed()
         bench.put(key)
     assert told(bench.drain()) == ["created"]
-    bench.hub.confirm(watcher, "")
+    bench.hub.confirm(watcher, None)
     assert told(bench.drain()) == ["+a@2", "+b@3"]
 
 

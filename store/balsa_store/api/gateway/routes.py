@@ -2,7 +2,7 @@
 encoded.
 
     POST /v3/…            one row of `UNARY`: (request type, handler, encoder)
-    POST /v3/watch, /v3/maintenance/snapshot, /v3/lease/keepalive, /v3/election/observe    streams (`json_streams`)
+    POST /v3/watch, /v3/maintenance/snapshot, /v3/lease/keepalive, /v3/election/observe    streams (`streams`)
     GET /version /health /livez /readyz /metrics
     POST /balsa/1/raft    this member's Raft state (`balsa_store.raft.core.view`); it needs no leader
 

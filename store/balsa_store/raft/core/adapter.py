@@ -252,6 +252,7 @@ class Core:
         elif kind == "append_entries":
             self._receive_append(peer, message)
         elif kind == "response_vote":
+            # pysyncobj counts messages and not voters, so a repeated vote would count twice.
             if term == self.term and peer not in self._votes:
                 self._votes.add(peer)
                 self._deliver(peer, message)
@@ -303,6 +304,7 @@ class Core:
     def _receive_acknowledgement(self, peer: int, message: Message) -> None:
         if message["term"] > self.term:
             self.step_down(message["term"])
+        # An acknowledgement from an earlier term may be about entries that have since been replaced.
         if message["term"] != self.term or not self.is_leader:
             return
         assert message["next_node_idx"] <= self.log.last_index + 1 or not message["success"]
@@ -326,6 +328,7 @@ class Core:
         kind = message["type"]
         if kind == "next_node_idx":
             index = message["next_node_idx"]
+            # pysyncobj would acknowledge the end of this log, which may be beyond what matches the leader's.
             if message["success"]:
                 index = index if self._acknowledge is None else self._acknowledge
             else:

@@ -61,12 +61,14 @@ class Applier:
         core = self._core
         index = core.applied
         last = min(last, core.commit)
+        # A snapshot has replaced the state in which that entry was being applied.
         if self._unfinished is not None and not self.is_midway:
             self._unfinished = None
         while index < last:
             index += 1
             if self._unfinished is None:
                 data, _, term = core.log.entry(index)
+                # Sync the commit index first, so that a restart cannot take this member back to the earlier voters.
                 if data[0] == Kind.CHANGE and not core.log.require_commit(index):
                     break
                 self._proposals.applied_entry(term)

@@ -18,18 +18,14 @@ rest.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from balsa_store.raft.codec import Message
 from balsa_store.raft.core import pending_changes
-from balsa_store.raft.core.adapter import Clock, Core
+from balsa_store.raft.core.adapter import Clock, Core, Send
 from balsa_store.raft.core.events import Events
 from balsa_store.raft.core.prevote import Elections
 from balsa_store.raft.errors import EntriesLost
 
 _BEHIND = "the candidate's log is behind"
-
-Send = Callable[[int, Message], None]
 
 
 class Electorate:
@@ -97,6 +93,7 @@ class Candidacy:
             wants_to_stand = core.asked_to_lead or is_due
             if wants_to_stand and not self._knows_voters():
                 return  # wait until the pending changes of members are applied
+            # A hand-over skips the pre-vote, which the voters would refuse while they hear the leader.
             if core.asked_to_lead:
                 self._stand_for_election(now)
                 return
@@ -176,14 +173,16 @@ class Candidacy:
         now = self._clock()
         is_behind = self._log_end_of(peer, message) < self._log_end()
         granted = message["term"] > self._core.term and not self.vouches_for_leader(now) and not is_behind
-        refusal = "" if granted else self._why_no_pre_vote(now, message["term"])
+        refusal = None if granted else self._why_no_pre_vote(now, message["term"])
         self._events.answered("pre-vote", peer, message["term"], refusal)
         if granted:
             self._elections.agreed_to_another(now)
             if self._goes_first(peer, message):
                 self._elections.give_up()
+        # That candidate cannot get this vote, so this member may be the one that has to stand.
         elif is_behind:
             self._elections.another_is_behind(now)
+        # A refusal carries this member's term, so that a candidate with an older term catches up.
         term = message["term"] if granted else self._core.term
         self._send(
             peer, {"type": "pre_vote_reply", "term": term, "ballot": message["ballot"], "granted": granted}
@@ -210,6 +209,7 @@ class Candidacy:
             self._events.answered("vote", peer, message["term"], self._leader_alive_reason())
             return
         term, index = self._log_end_of(peer, message)
+        # pysyncobj compares only with the log, which may have lost entries that this member has acknowledged.
         if (term, index) < self._core.log.wal.floor:
             if higher:
                 self._core.step_down(message["term"])
@@ -219,7 +219,7 @@ class Candidacy:
         granted = self._core.log.vote == peer and self._core.term == message["term"]
         if granted:
             self._elections.agreed_to_another(now)
-        refusal = "" if granted else self._why_no_vote(message["term"])
+        refusal = None if granted else self._why_no_vote(message["term"])
         self._events.answered("vote", peer, message["term"], refusal)
 
     # The reasons for refusals, which are only reported
@@ -245,6 +245,7 @@ class Candidacy:
         core.postpone_election()
         if not self.vouches_for_leader(now):
             core.forget_leader()
+        # Pre-votes that were granted for an earlier term must not count for this one.
         if core.term != self._asked_term:
             self._elections.give_up()
         ballot = self._elections.ask(now)

@@ -72,7 +72,7 @@ class Events:
             event.logged_at = now
             _log.info(what, **details, times=event.times)
 
-    def answered(self, ballot: str, candidate: int, term: int, refusal: str) -> None:
+    def answered(self, ballot: str, candidate: int, term: int, refusal: str | None) -> None:
         """Record the event that this member granted a "pre-vote" or a "vote", or refused it for `refusal`."""
         if refusal:
             self.count(f"{ballot} refused", candidate=self.name(candidate), term=term, why=refusal)

@@ -14,15 +14,13 @@ from collections.abc import Callable, Iterator
 
 from balsa_base.program import logs
 from balsa_store.raft.codec import Message
-from balsa_store.raft.core.adapter import Core
+from balsa_store.raft.core.adapter import Core, Send
 from balsa_store.raft.core.safety import check_agreement
 from balsa_store.raft.errors import Corrupted
 from balsa_store.raft.interface import Role, StateMachine
 from balsa_store.raft.storage.snapshot import IncomingSnapshot, SnapshotMeta, SnapshotStore
 
 _log = logs.get("store.raft")
-
-Send = Callable[[int, Message], None]
 
 
 class Installer:
@@ -52,10 +50,12 @@ class Installer:
         if self._known(index, index_term):
             self._core.acknowledge(peer, index)
             return
+        # One snapshot is loaded at a time. The leader sends a later one again if it is still needed.
         if self.received is not None:
             return
         if message["offset"] == 0:
             self._begin_receiving(index, index_term)
+        # The first piece was lost, or this piece is of another snapshot. The leader will start again.
         if self._incoming is None or self._position != (index, index_term):
             return
         if self._incoming.write(message["offset"], message["data"]):
@@ -99,6 +99,7 @@ class Installer:
             )
             return None
         meta, put_in_place = loaded
+        # The log may have caught up during the load. Installing would then drop acknowledged entries.
         if self._known(meta.index, meta.term):
             if peer in self._core.peers:
                 self._core.acknowledge(peer, meta.index)

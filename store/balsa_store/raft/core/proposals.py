@@ -119,6 +119,7 @@ class Proposals:
         """Note that an entry of `term` was applied, and queue again the proposals that were sent in earlier terms.
         Call this before the entry's own proposals are resolved.
         """
+        # Terms never fall along the log, so a proposal of an earlier term can no longer be applied.
         if term > self._applied_term:
             self._applied_term = term
             for proposal in self._pop_sent(lambda proposal: (proposal.sent_term or 0) < term):

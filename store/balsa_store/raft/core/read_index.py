@@ -148,6 +148,7 @@ class Reads:
     def confirm(self, number: int, index: int) -> None:
         """Record the answer to read-index request `number`: its reads, and those of earlier requests, may be served
         once `index` is applied."""
+        # A number above the last one sent answers a request of an earlier process, and confirms nothing.
         while self._asked and self._asked[0].number <= number <= self._number:
             self._count += 1
             heapq.heappush(self._confirmed, (index, self._count, self._asked.popleft().reads))

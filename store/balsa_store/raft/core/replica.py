@@ -177,6 +177,7 @@ class Replica:
     def on_message(self, peer: int, message: Message) -> None:
         self._inbox.append((peer, message))
         kind = message["type"]
+        # Messages that only serve reads need no sync, so they are handled without a whole turn.
         if kind == "next_node_idx" and self._changes_nothing(message):
             if not self.requests.rounds.idle:
                 self._wake_for_reads()
@@ -417,6 +418,7 @@ class Replica:
     def _process_inbox(self) -> None:
         for _ in range(min(len(self._inbox), self._config.limits.inbox_messages)):
             peer, what = self._inbox.popleft()
+            # The sender may have been removed while its message waited.
             if peer not in self.core.peers:
                 continue
             if what is True:

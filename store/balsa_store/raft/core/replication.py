@@ -22,12 +22,12 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from balsa_store.raft.codec import Message
 from balsa_store.raft.config import Limits
-from balsa_store.raft.core.adapter import Core
+from balsa_store.raft.core.adapter import Core, Send
 from balsa_store.raft.core.compaction import Compaction
 from balsa_store.raft.core.election import Electorate
 from balsa_store.raft.storage.disk import Reader
@@ -39,8 +39,6 @@ BURST_S = 0.2
 """`Limits.burst_turns` turns with new entries, or with a new read round, within this time are a burst."""
 HOLD_S = 0.015
 _NEVER = math.inf
-
-Send = Callable[[int, Message], None]
 
 
 @dataclass(slots=True)
@@ -139,6 +137,7 @@ class Replication:
         if progress is None:
             return
         progress.round_acknowledged = message["round"]
+        # After a rejection, all that is in flight is sent again, so it no longer fills the window.
         if message["reset"]:
             progress.clear()
         else:
@@ -151,6 +150,7 @@ class Replication:
         `everyone`, send each of them a message in any case, as a heartbeat.
         """
         core = self._core
+        # The commit rule counts the leader's log even before it is synced, which matters for a sole voter.
         commit = min(core.commit, synced)
         shared: Message | None = None
         last_index = core.log.last_index
@@ -164,6 +164,7 @@ class Replication:
             must_send = everyone
             if read_round > progress.round_sent:
                 must_send = self._offer_round(peer, progress, read_round, now) or everyone
+            # The follower's next entry is compacted, so only a snapshot can bring it up to date.
             if first <= core.log.base_index:
                 self._offer_snapshot(peer, progress, must_send, read_round)
                 continue
@@ -172,6 +173,7 @@ class Replication:
             if not (has_news or must_send):
                 continue
             may_wait = not must_send and now < progress.held_until and not self._awaits_commit(peer)
+            # In a burst, hold back what delays no commit: a mere commit index, or entries for a spare follower.
             if may_wait and (not has_entries or self._is_spare(peer, connected)):
                 self.due_at = min(self.due_at, progress.held_until)
                 continue
@@ -195,6 +197,7 @@ class Replication:
             progress = self._progress.get(peer)
             if progress is None or peer not in self._electorate.voters:
                 continue
+            # The entry is news to the follower, is on the leader's disk, and has been sent before this message.
             if max(progress.commit_sent, core.commit) < index <= synced and index < core.next(peer):
                 progress.commit_sent = index
                 self.vouched = max(self.vouched, index)
@@ -294,6 +297,7 @@ class Replication:
                 meta, reader = snapshot
                 progress.snapshot = _Outgoing(meta.index, meta.term, reader)
                 self._send_snapshot_chunks(peer, progress.snapshot)
+        # Heartbeats keep the follower from standing for election while it receives and loads the snapshot.
         if heartbeat:
             self._send(peer, self._append_message(self._core.log.base_index + 1, (), read_round, 0))
 

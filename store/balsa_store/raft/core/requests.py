@@ -16,7 +16,7 @@ from collections.abc import Callable
 from balsa_store.raft.codec import Message
 from balsa_store.raft.config import Limits
 from balsa_store.raft.core import pending_changes
-from balsa_store.raft.core.adapter import Core
+from balsa_store.raft.core.adapter import Core, Send
 from balsa_store.raft.core.election import Electorate
 from balsa_store.raft.core.proposals import Proposal, Proposals
 from balsa_store.raft.core.read_index import Reads, Rounds
@@ -26,8 +26,6 @@ from balsa_store.raft.storage.entry import Group, pack_change, pack_commands
 
 PROMOTION_READY = 0.9
 """A learner may be promoted when it has this part of the leader's log (etcd's readyPercent)."""
-
-Send = Callable[[int, Message], None]
 
 
 class Requests:
@@ -105,6 +103,7 @@ class Requests:
     def on_propose(self, peer: int, message: Message) -> None:
         numbers = message["numbers"]
         commands = message["commands"]
+        # A follower resends its proposals on a new connection. Skip those that this leader has taken.
         known = bisect_right(numbers, self._taken(peer, message))
         if self._leads_in(message) and known < len(numbers):
             self._forwarded_numbers[peer] = message["session"], numbers[-1]
@@ -166,6 +165,7 @@ class Requests:
         self, session: int, number: int, change: Change, membership: Membership, connected: set[int]
     ) -> None:
         why = self._objection(change, membership, connected)
+        # The refusal goes into the log too, because the proposer learns its result only by applying an entry.
         if why is not None:
             change = Change(Operation.REFUSE, change.member, why)
         index = self._core.append(pack_change(session, number, change))
@@ -182,7 +182,9 @@ class Requests:
         if known is None or peer not in self._core.peers:
             return False
         if change.operation is Operation.PROMOTE:
+            # A new leader does not know how far a learner is until the learner has answered.
             return self._core.leads_newly and peer in connected and peer not in self.answered
+        # A voter counts towards the quorum once it has published itself. If it lagged, it would stall commits.
         begins_to_count = change.operation is Operation.PUBLISH and not (known.started or known.is_learner)
         return begins_to_count and not self._is_in_sync(peer)
 
@@ -246,6 +248,7 @@ class Requests:
                 self._confirm_with_round(number)
             if self.rounds.idle:
                 return False
+            # Until a new leader has committed an entry of its own, its commit index may be too low (§8).
             begun = core.commit >= core.noop_index and self.rounds.begin(max(core.commit, vouched))
             if begun:
                 self.rounds.settle(self._electorate.others, self._electorate.quorum)

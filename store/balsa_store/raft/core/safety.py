@@ -31,6 +31,7 @@ def check_agreement(index: int, term: int, log: RaftLog) -> None:
     """
     if index > log.commit:
         return
+    # The term of a compacted entry is unknown, but it cannot exceed the term at the log's base.
     if term > log.entries[0][2] if index < log.base_index else term != log.term_at(index):
         raise Diverged(
             f"the leader has another entry {index} than this member, whose log is committed up to entry "
@@ -81,11 +82,13 @@ def trim_append(message: Message, log: RaftLog) -> Append:
     while same < len(entries) and log.term_at(entries[same][1]) == entries[same][2]:
         same += 1
     end = previous + len(entries)
+    # Entries after the end of this message may be an earlier leader's, so they must not be committed.
     commit = min(message["commit_index"], end)
     if same == len(entries):
         last = log.entries[-1]
         rest = {"prevLogIdx": last[1], "prevLogTerm": last[2], "entries": (), "commit_index": commit}
         return Append({**message, **rest}, end + 1)
+    # Begin after the entries that match, because pysyncobj drops all that follows the previous index.
     if same:
         known = entries[same - 1]
         rest = {"prevLogIdx": known[1], "prevLogTerm": known[2], "entries": entries[same:]}

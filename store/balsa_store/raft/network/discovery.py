@@ -69,12 +69,7 @@ async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
 
 
 def _others(config: RaftConfig) -> list[str]:
-    return [
-        url
-        for name, member_urls in config.initial_members.items()
-        if name != config.name
-        for url in member_urls
-    ]
+    return [url for name, urls in config.initial_members.items() if name != config.name for url in urls]
 
 
 def _lists_us_as_unstarted(join: Join, config: RaftConfig) -> bool:

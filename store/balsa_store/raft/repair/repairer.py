@@ -134,14 +134,7 @@ class Repairer:
                     later_ends.setdefault(name, end)
             ends = [self._own_end, *sorted(set(later_ends.values()))]
             own, *others = (self._found.pool.assemble(self._base.position, end) for end in ends)
-            tried = [
-                own,
-                *(
-                    assembly
-                    for assembly in others
-                    if assembly.wanted or self._has_committed(assembly.entries)
-                ),
-            ]
+            tried = [own, *(other for other in others if other.wanted or self._has_committed(other.entries))]
             self._whole = next((assembly for assembly in tried if not assembly.wanted), None)
             if self._whole is None and not (yield from self._fetch([assembly.wanted for assembly in tried])):
                 return False
@@ -161,9 +154,8 @@ class Repairer:
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
         floor = max(salvaged.floor, self._own_end)
         batch = salvaged.last_batch + 1
-        if (
-            self._promises != salvaged.promises
-        ):  # No crash may leave the fetched snapshot beside the old term.
+        # No crash may leave the fetched snapshot beside the old term.
+        if self._promises != salvaged.promises:
             watermark.write(
                 self._disk, wal, Mark(CLOSED, batch, *self._promises, self._own_end, salvaged.floor)
             )
