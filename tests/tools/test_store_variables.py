@@ -197,37 +197,37 @@ esac
 
 
 @pytest.mark.parametrize(
-    "script",
+    ("script", "failure"),
     [
-        pytest.param('"$TOOLS"/etcdctl --endpoints :1 get a 2>/dev/null && etcdctl get a', id="a full path"),
-        pytest.param("PATH=$TOOLS etcdctl --endpoints :1 get a && etcdctl get a", id="another PATH"),
-        pytest.param('"$CTL" --endpoints :1 get a 2>/dev/null', id="a path in a variable"),
+        pytest.param("etcdctl --endpoints :1 get a && etcdctl get a", "", id="through the wrapper"),
+        pytest.param('"$TOOLS"/etcdctl get a', "", id="a full path without flags"),
         pytest.param(
-            "until PATH=$TOOLS etcdctl --endpoints :1 get a; do sleep 0.1; done", id="a loop that tries again"
+            'unset ETCDCTL_ENDPOINTS; "$TOOLS"/etcdctl --endpoints :1 get a', "", id="a full path after unset"
         ),
-        pytest.param('"$TOOLS"/etcdctl get a', id="a full path without flags"),
         pytest.param(
-            'to=$ETCDCTL_ENDPOINTS; unset ETCDCTL_ENDPOINTS; "$TOOLS"/etcdctl --endpoints "${to:?}" get a',
-            id="a script that reads the variable",
+            '"$TOOLS"/etcdctl --endpoints :1 get a',
+            "exit status 1: conflicting environment variable is shadowed by corresponding command-line flag",
+            id="a full path with flags",
         ),
     ],
 )
-def test_a_script_that_bypasses_the_wrapper_passes_under_chaos(monkeypatch, tmp_path, script):
+def test_a_script_under_chaos_gets_the_variables_and_runs_once(monkeypatch, tmp_path, script, failure):
     monkeypatch.setattr(environment.spec_file, "load", lambda _: "a specification")
     monkeypatch.setattr(environment.StoreAccess, "of", lambda *_: SimpleNamespace(variables=lambda: OWN))
-    for name, text in (("etcdctl", STRICT_ETCDCTL), ("test.sh", f"#!/bin/sh\n{script}\n")):
+    for name, text in (
+        ("etcdctl", STRICT_ETCDCTL),
+        ("test.sh", f"#!/bin/sh\necho run >> $TOOLS/runs\n{script}\n"),
+    ):
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
     os.environ |= {"TOOLS": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    if "$CTL" in script:
-        os.environ["CTL"] = str(tmp_path / "etcdctl")
-    monkeypatch.setattr(command_probe, "_CONFLICT_CHECK_S", 0.05)
 
-    async def failure():
+    async def run():
         async with command_probe.opened(SimpleNamespace(subject="test.sh"), Home(tmp_path)) as probe:
             return await asyncio.wait_for(probe(), 30)
 
-    assert asyncio.run(failure()) == ""
+    assert asyncio.run(run()) == failure
+    assert (tmp_path / "runs").read_text() == "run\n"
 
 
 def test_added_variables_do_not_redirect_the_store_command(sim, capsys):

@@ -21,8 +21,6 @@ from balsa_tools.chaos.words import BadPlan
 _LEAST_TIMEOUT_S = 15.0  # longer than a cut link, so that a request which hangs is seen to
 _TIMEOUT_FACTOR = 3  # times the length of its first run that passed
 _TAIL_BYTES = 1 << 18
-_ETCDCTL_CONFLICT = b"is shadowed by corresponding command-line flag"
-_CONFLICT_CHECK_S = 10.0  # This is long enough for most commands to end by themselves, and to clean up.
 
 
 @asynccontextmanager
@@ -53,24 +51,13 @@ class _Command:
                     status = await self._run_in_own_session(output)
             except TimeoutError:
                 return f"it did not end within {self._timeout_s:.0f} s"
-            if self._has_conflict(output):
-                self._environment = environment.without_exports(self._environment)
-                return await self()
             if status:
                 end = f"exit status {status}" if status > 0 else f"ended by signal {-status}"
                 return f"{end}: {self._mask(_last_line(output))}".removesuffix(": ")
         self._timeout_s = self._timeout_s or max(_LEAST_TIMEOUT_S, _TIMEOUT_FACTOR * (clock() - began_s))
         return ""
 
-    def _has_conflict(self, output: IO[bytes]) -> bool:
-        """Tell whether etcdctl has refused a flag while Balsa exports the store's variables."""
-        start = max(os.fstat(output.fileno()).st_size - _TAIL_BYTES, 0)
-        # A seek would move the position at which a running command writes.
-        is_refused = _ETCDCTL_CONFLICT in os.pread(output.fileno(), _TAIL_BYTES, start)
-        return is_refused and environment.without_exports(self._environment) != self._environment
-
     async def _run_in_own_session(self, output: IO[bytes]) -> int:
-        """Return the command's status. End the command after a conflict, because it may retry etcdctl for ever."""
         process = await asyncio.create_subprocess_exec(
             *self._argv,
             stdin=subprocess.DEVNULL,
@@ -80,10 +67,7 @@ class _Command:
             start_new_session=True,
         )
         try:
-            while process.returncode is None and not self._has_conflict(output):
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(_CONFLICT_CHECK_S):
-                        await process.wait()
+            await process.wait()
         finally:
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(process.pid, signal.SIGKILL)
