@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 from bench.turns import Figures, compare
 from tests.support import leftovers
 from tests.support.lan import Host, Lan

@@ -11,8 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from balsa_base.program import process_table
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table
 from bench import versions
 from bench.turns import Figures, compare
 from bench.versions import TODAY, Code

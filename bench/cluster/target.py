@@ -15,9 +15,9 @@ from typing import Any
 
 import uvloop
 
+from balsa_base.program import process_table
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table
 from balsa_tools.bench import loads, objects, plan, result, targets
 from balsa_tools.bench.connection import LOST, Failed
 from balsa_tools.bench.generator import Generator, Load, Pace

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import count
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 
 _INTERVAL_S = 0.1
 _SAMPLES_PER_SEARCH = 20  # for processes that have started meanwhile

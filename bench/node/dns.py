@@ -10,11 +10,11 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from balsa_base.program import process_table
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.gvr import SERVICES as KIND
 from balsa_launcher import control
-from balsa_launcher.supervisor import process_table
 from bench.cluster.home import ONE_OF_EACH, fresh_home, start
 
 ADDRESS = "10.96.0.10"

@@ -19,9 +19,9 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
+from balsa_base.program import process_table
 from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.gvr import PODS
-from balsa_launcher.supervisor import process_table
 from balsa_node.images import store
 from bench import sizes, turns, versions
 from bench.cluster import kubernetes, pods, shell_image, target

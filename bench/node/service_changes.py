@@ -16,8 +16,8 @@ from typing import Any
 
 import uvloop
 
+from balsa_base.program.process_table import pss_bytes
 from balsa_control_plane.api.meta import Object
-from balsa_launcher.supervisor.process_table import pss_bytes
 from balsa_tools.bench import chores
 from balsa_tools.bench.http1 import HttpClient
 from balsa_tools.bench.namespace import ask

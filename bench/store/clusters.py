@@ -14,9 +14,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_certs.tls import client_context
 from balsa_launcher.state.ports import free_ports
-from balsa_launcher.supervisor import process_table
 from balsa_store.client import StoreClient, StoreError
 from balsa_tools.bench import chores, etcd, etcd_cluster, key_space
 from balsa_tools.bench.connection import Server

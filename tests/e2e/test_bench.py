@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_launcher import client
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.home import CLUSTERS_VARIABLE, Home
 from balsa_launcher.state import spec_file
-from balsa_launcher.supervisor import process_table
 from balsa_tools.bench import plan
 from balsa_tools.bench.loads.store import LEASE_TTL_S
 from tests.e2e.conftest import Cluster

@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_certs import serviceaccount
 from balsa_certs.ca import CertificateAuthority
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_launcher.client import ApiClient, Refused
 from balsa_launcher.errors import ClusterError
-from balsa_launcher.supervisor import process_table
 from balsa_store.member import flags as store_flags
 from balsa_tools.envtest import etcd_flags
 from tests.support import without_linux

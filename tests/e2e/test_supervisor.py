@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_launcher import control
 from balsa_launcher.errors import NotRunning
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table
 from balsa_node.network.namespaces import HolderClient
 from tests.e2e.conftest import Cluster
 from tests.support import leftovers

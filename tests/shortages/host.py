@@ -15,7 +15,7 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 from tests.support import ordinary_user
 from tests.support.layout import python_path
 from tests.support.waiting import stretched, until

@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
+from balsa_base.program import process_table
 from balsa_base.program.overload import Deadline
 from balsa_base.program.waiting import Polls
 from balsa_control_plane.api.machines import Server
@@ -28,7 +29,6 @@ from balsa_launcher.state.intents import Trial
 from balsa_launcher.state.roster import Roster
 from balsa_launcher.state.shared_settings import Shared
 from balsa_launcher.state.store_record import Record
-from balsa_launcher.supervisor import process_table
 
 MAJORITY_TIMEOUT_S = 6.0  # machines that are started together find each other in this time
 FOLLOW_TIMEOUT_S = 180.0  # for each machine's restarts

@@ -21,5 +21,4 @@ autoscale      the number of API servers, by their CPU load
 renewal        renew certificates before they expire
 owner          delete a cluster when the process that owns it exits
 store_members  refuse to start a store that has lost its data
-process_table  memory, CPU time and descendants of processes, from /proc
 """

@@ -19,10 +19,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from balsa_base.program import process_table
 from balsa_launcher import control
 from balsa_launcher.cluster_spec import Bounds, ClusterSpec
 from balsa_launcher.components import COMPONENTS
-from balsa_launcher.supervisor import process_table
 
 SAMPLE_INTERVAL_S = 1.0
 ADD_AFTER_S = 5.0

@@ -12,11 +12,11 @@ import os
 import select
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_certs.files import write_atomic
 from balsa_launcher.errors import AlreadyRunning, ClusterError
 from balsa_launcher.home import Home
 from balsa_launcher.state import layout
-from balsa_launcher.supervisor import process_table
 from balsa_node import linux
 
 

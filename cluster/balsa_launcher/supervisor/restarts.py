@@ -18,7 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from balsa_base.program import logs, shortage
+from balsa_base.program import logs, process_table, shortage
 from balsa_base.program.shortage import Shortage
 from balsa_launcher import source
 from balsa_launcher.components import COMPONENTS
@@ -28,7 +28,7 @@ from balsa_launcher.errors import NoSuchProcess
 from balsa_launcher.faults.leases import Leases
 from balsa_launcher.health import shortages
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table, reserves, spawn, store_members, watchdog
+from balsa_launcher.supervisor import reserves, spawn, store_members, watchdog
 from balsa_launcher.supervisor.autoscale import Numbers
 from balsa_launcher.supervisor.listeners import Listeners
 from balsa_launcher.supervisor.owner import Owner

@@ -8,11 +8,11 @@ import signal
 import socket
 import time
 
-from balsa_base.program import logs
+from balsa_base.program import logs, process_table
 from balsa_base.program.overload import stretched
 from balsa_launcher.components.child import Child
 from balsa_launcher.components.component import StopPhase
-from balsa_launcher.supervisor import fork, process_table
+from balsa_launcher.supervisor import fork
 from balsa_launcher.supervisor.answers import AnsweringSupervisor
 from balsa_launcher.supervisor.restarts import STOP_GRACE_S, kill
 from balsa_node import linux

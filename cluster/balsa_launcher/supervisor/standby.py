@@ -18,7 +18,8 @@ import signal
 from contextlib import suppress
 from dataclasses import dataclass
 
-from balsa_launcher.supervisor import fork, process_table, reserves, titles
+from balsa_base.program import process_table
+from balsa_launcher.supervisor import fork, reserves, titles
 from balsa_launcher.supervisor.watchdog import POLL_INTERVAL_S, Silence
 from balsa_node import forks, linux
 

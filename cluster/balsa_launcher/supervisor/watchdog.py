@@ -12,9 +12,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from balsa_base.program import overload
+from balsa_base.program import overload, process_table
 from balsa_launcher.components.child import Child
-from balsa_launcher.supervisor import process_table
 
 POLL_INTERVAL_S = 2.0
 STOPPED_S = 30.0

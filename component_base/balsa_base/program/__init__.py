@@ -2,6 +2,7 @@
 
 the process      process, flags, logs, redaction, output (`-o`), exits, shortage, watchdog, faults, waiting (polls),
                  upstream_flags (those of etcd and Kubernetes that Balsa lacks)
+other processes  process_table (from /proc), child_process (running a program), file_locks
 its files        user_directories, input_files, durability (syncing to disk), manual (its paths in messages),
                  installation (its packages, and child processes that run them)
 health, metrics  health, series, histogram

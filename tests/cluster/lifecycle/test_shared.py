@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
+from balsa_base.program import process_table
 from balsa_control_plane.api.machines import Server
 from balsa_launcher import health
 from balsa_launcher.client import ClusterClient, other_servers
@@ -24,7 +25,6 @@ from balsa_launcher.lifecycle.settings_trial import Commit, Fate, Offer, Partici
 from balsa_launcher.state import pki, ports, roster, shared_settings, spec_file, trial
 from balsa_launcher.state.intents import Trial
 from balsa_launcher.state.roster import Roster
-from balsa_launcher.supervisor import process_table
 from tests.support.tables import outcome
 
 SERVERS = Roster(servers=(Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b")))

@@ -10,13 +10,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_certs import ca
 from balsa_launcher import control
 from balsa_launcher.errors import ClusterError, NoSuchProcess
 from balsa_launcher.lifecycle import up
 from balsa_launcher.state import pki, spec_file
 from balsa_launcher.state.pki import _issue_leaf
-from balsa_launcher.supervisor import log_rotation, network, owner, process_table, renewal
+from balsa_launcher.supervisor import log_rotation, network, owner, renewal
 from balsa_node import linux
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.support.tables import outcome, text

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_launcher.errors import AlreadyRunning, ClusterError, WrongDirectory
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
-from balsa_launcher.supervisor import owner, process_table
+from balsa_launcher.supervisor import owner
 from balsa_node import linux
 
 NO_PROCESS = 5_000_000  # above the kernel's highest PID

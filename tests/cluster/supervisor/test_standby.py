@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 from tests.support.waiting import until
 
 SUPERVISOR = """

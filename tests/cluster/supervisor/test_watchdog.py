@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_launcher.components.child import Child, Handles, State
 from balsa_launcher.components.plan import Process
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table
 from balsa_launcher.supervisor.loop import Supervisor
 from balsa_launcher.supervisor.watchdog import POLL_INTERVAL_S, Silence
 from tests.support.waiting import stretched, until

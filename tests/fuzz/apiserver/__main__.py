@@ -20,13 +20,13 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
+from balsa_base.program import process_table
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_control_plane.api.errors import StatusError
 from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.gvr import CONFIGMAPS, GVR, NAMESPACES, PODS, SERVICE_ACCOUNTS
 from balsa_launcher import control
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table
 from tests.fuzz import small_cluster
 from tests.fuzz.apiserver.mutations import ANONYMOUS, ANONYMOUS_SHARE, COMMON, COSTLY, COSTLY_SHARE
 from tests.fuzz.apiserver.requests import COLLECTIONS, KEPT, NAMESPACE, Mutant

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_launcher import client
 from balsa_launcher.errors import ClusterError
-from balsa_launcher.supervisor import process_table
 from balsa_tools.bench import etcd_cluster
 from balsa_tools.bench.plan import BadUsage
 from balsa_tools.chaos.elections import Election

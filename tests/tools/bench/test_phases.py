@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 from balsa_tools.bench import http1
 from balsa_tools.bench.cluster_load import phases
 from balsa_tools.bench.connection import Failed

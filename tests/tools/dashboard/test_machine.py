@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_control_plane.api import errors
 from balsa_control_plane.client.client import Client
-from balsa_launcher.supervisor import process_table
 from balsa_store.client import StoreClient
 from balsa_store.client.errors import StoreError
 from balsa_tools.dashboard import follow, machine, usage

@@ -7,9 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_control_plane.client.client import Client
 from balsa_launcher.client import ClusterClient
-from balsa_launcher.supervisor import fork, process_table
+from balsa_launcher.supervisor import fork
 from balsa_tools.sweep import idleness, operators, programs, scenarios
 from balsa_tools.sweep.settings import BadPlan
 from tests.cluster.simulated.cluster import SMALL

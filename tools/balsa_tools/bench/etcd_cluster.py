@@ -22,13 +22,13 @@ from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_base.program.waiting import Polls
 from balsa_certs.ca import CertificateAuthority
 from balsa_certs.tls import client_context
 from balsa_launcher import client
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.state.ports import free_ports
-from balsa_launcher.supervisor import process_table
 from balsa_tools.bench.plan import BadUsage
 from balsa_tools.chaos.elections import Election
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from time import monotonic
 
+from balsa_base.program import process_table
 from balsa_launcher import client, health
-from balsa_launcher.supervisor import process_table
 from balsa_tools.bench import quotas
 from balsa_tools.bench.limits import Shares
 from balsa_tools.bench.targets import Target

@@ -11,7 +11,7 @@ from contextlib import closing
 from dataclasses import asdict, replace
 from typing import Any
 
-from balsa_base.program import output
+from balsa_base.program import output, process_table
 from balsa_control_plane.api import load_balancers, machines, meta
 from balsa_launcher import control, health
 from balsa_launcher.client import ANSWER_TIMEOUT_S, ClusterClient, PollingClient
@@ -32,7 +32,6 @@ from balsa_launcher.home import Home
 from balsa_launcher.lifecycle import crash_loop, membership
 from balsa_launcher.role import Role
 from balsa_launcher.state import images, instances, intents, spec_file, unfinished_restore
-from balsa_launcher.supervisor import process_table
 from balsa_launcher.wording import mib
 from balsa_node.proxy import host_ports
 from balsa_tools.commands import targets

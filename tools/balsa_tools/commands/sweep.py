@@ -20,14 +20,14 @@ from pathlib import Path
 
 import uvloop
 
-from balsa_base.program import output
+from balsa_base.program import output, process_table
 from balsa_base.program.flags import parse_duration
 from balsa_launcher.errors import EXIT_INTERRUPTED, ClusterError, Interrupted
 from balsa_launcher.home import Home
 from balsa_launcher.lifecycle import launch
 from balsa_launcher.lifecycle.manifests import Manifest
 from balsa_launcher.lifecycle.progress import Progress, error_line
-from balsa_launcher.supervisor import fork, process_table
+from balsa_launcher.supervisor import fork
 from balsa_store.client.errors import StoreError
 from balsa_tools.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
 from balsa_tools.commands import hints, selection

@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, field
 from threading import Thread
 from urllib.parse import urlsplit
 
+from balsa_base.program import process_table
 from balsa_launcher import control, health
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.cluster_spec import ClusterSpec, numbered
@@ -24,7 +25,6 @@ from balsa_launcher.health import absences, machine_status, store_refusal
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
 from balsa_launcher.store_access import StoreAccess
-from balsa_launcher.supervisor import process_table
 from balsa_store.client import StoreClient, StoreError
 from balsa_tools.dashboard.board import Board, Row
 from balsa_tools.dashboard.incidents import Incidents

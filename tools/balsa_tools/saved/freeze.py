@@ -9,11 +9,11 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_base.program.waiting import Polls
 from balsa_launcher import control
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
-from balsa_launcher.supervisor import process_table
 from balsa_node.runtime import leftovers
 
 GO_ON = ("store", "apiserver", "scheduler", "controller-manager")  # they touch no volume, and hold leases

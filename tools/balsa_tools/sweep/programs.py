@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 
 LOG_LINES, LOG_BYTES = 40, 16 * 1024
 # Standard input is a pipe that nobody writes to. The first command sees it end when this process does.

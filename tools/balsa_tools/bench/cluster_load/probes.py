@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from time import monotonic
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 from balsa_tools.bench import objects
 from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.histogram import Histogram

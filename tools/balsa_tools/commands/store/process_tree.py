@@ -16,7 +16,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 from balsa_launcher.wording import some
 from balsa_node import linux
 from balsa_tools.commands.hints import say

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from types import SimpleNamespace
 
-from balsa_launcher.supervisor import process_table
+from balsa_base.program import process_table
 
 INIT, POD = 2, 3
 
