@@ -20,7 +20,8 @@ import pytest
 from balsa_base.program.process import FatalError, Lifecycle
 from balsa_store.client import StoreClient, StoreError
 from balsa_store.member import flags, housekeeping, main
-from balsa_store.raft import RaftConfig, RaftNode
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.engine import RaftNode
 from balsa_store.service.service import StoreService
 from tests.store.tls_files import TlsFiles
 from tests.support.ports import free_port

@@ -26,7 +26,7 @@ from balsa_launcher.state import spec_file
 from balsa_launcher.supervisor import store_members
 from balsa_store.backup import snapshot_file
 from balsa_store.member import main
-from balsa_store.raft import RaftError
+from balsa_store.raft.interface import RaftError
 from balsa_store.raft.storage import record
 from tests.store.members import Cluster, Member
 from tests.store.tls_files import TlsFiles

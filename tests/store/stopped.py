@@ -7,7 +7,7 @@ from pathlib import Path
 
 from balsa_store.backup import etcd_restore
 from balsa_store.mvcc.messages import PutRequest
-from balsa_store.raft import RaftConfig
+from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.disk import OsDisk

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from balsa_store.member import main, rejoin
-from balsa_store.raft import RaftConfig
+from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.repair import exchange
 from tests.store import members
 from tests.store.recovery import REPLACED, RUNS, STOPS, Trial

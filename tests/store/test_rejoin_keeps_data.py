@@ -7,7 +7,7 @@ import pytest
 from balsa_base.program.exits import EXIT_FORGOTTEN
 from balsa_base.program.process import FatalError
 from balsa_store.member import flags, rejoin
-from balsa_store.raft import Forgotten
+from balsa_store.raft.errors import Forgotten
 from tests.store.members import Member, client_context_of, running_cluster
 from tests.support.ports import free_port
 

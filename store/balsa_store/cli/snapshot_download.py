@@ -21,8 +21,9 @@ from balsa_certs.errors import CertsError
 from balsa_store import certificate_login
 from balsa_store.cli import credentials
 from balsa_store.client import StatusResponse, StoreClient, login
-from balsa_store.client.errors import Code, OutcomeUnknown, StoreError, Unavailable
+from balsa_store.client.errors import OutcomeUnknown, StoreError, Unavailable
 from balsa_store.client.refusals import error_of
+from balsa_store.mvcc.errors import Code
 
 _Connect = Callable[[], HTTPConnection]
 _STATUS_TIMEOUT_S = 2.0

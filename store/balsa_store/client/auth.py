@@ -14,7 +14,8 @@ import msgspec
 
 from balsa_store.auth.messages import Permission
 from balsa_store.client import codec, login
-from balsa_store.client.errors import Code, StoreError
+from balsa_store.client.errors import StoreError
+from balsa_store.mvcc.errors import Code
 
 Send = Callable[[str, dict[str, Any]], Awaitable[bytes]]
 

@@ -23,28 +23,8 @@ counts as unknown.
 from __future__ import annotations
 
 import re
-from enum import IntEnum
 
-
-class Code(IntEnum):
-    """The gRPC status codes that etcd uses."""
-
-    OK = 0
-    CANCELLED = 1
-    UNKNOWN = 2
-    INVALID_ARGUMENT = 3
-    DEADLINE_EXCEEDED = 4
-    NOT_FOUND = 5
-    PERMISSION_DENIED = 7
-    RESOURCE_EXHAUSTED = 8
-    FAILED_PRECONDITION = 9
-    ABORTED = 10
-    OUT_OF_RANGE = 11
-    UNIMPLEMENTED = 12
-    INTERNAL = 13
-    UNAVAILABLE = 14
-    DATA_LOSS = 15
-    UNAUTHENTICATED = 16
+from balsa_store.mvcc.errors import Code
 
 
 class StoreError(Exception):

@@ -13,7 +13,8 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from balsa_store.client import codec
-from balsa_store.client.errors import Code, OutcomeUnknown, StoreError, Unavailable
+from balsa_store.client.errors import OutcomeUnknown, StoreError, Unavailable
+from balsa_store.mvcc.errors import Code
 
 PATH = "/v3/auth/authenticate"
 NOT_ENABLED = "authentication is not enabled"

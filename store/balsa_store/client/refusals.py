@@ -9,7 +9,8 @@ from __future__ import annotations
 import msgspec
 
 from balsa_store.client.codec import StreamError, decode
-from balsa_store.client.errors import Code, PermissionDenied, StoreError, from_status
+from balsa_store.client.errors import PermissionDenied, StoreError, from_status
+from balsa_store.mvcc.errors import Code
 
 
 class ErrorBody(msgspec.Struct):

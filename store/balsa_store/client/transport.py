@@ -22,7 +22,7 @@ from balsa_store.client import channel_frames as frames
 from balsa_store.client import types as t
 from balsa_store.client.channel import SLOW_S
 from balsa_store.client.endpoints import ConnectFailed, Endpoint, Endpoints
-from balsa_store.client.errors import TOO_LARGE, Code, OutcomeUnknown, SessionExpired, StoreError, Unavailable
+from balsa_store.client.errors import TOO_LARGE, OutcomeUnknown, SessionExpired, StoreError, Unavailable
 from balsa_store.client.failover import Failover
 from balsa_store.client.fence import Fence
 from balsa_store.client.login import Login, Token
@@ -30,6 +30,7 @@ from balsa_store.client.outage import Outage
 from balsa_store.client.prefix import Renaming
 from balsa_store.client.refusals import error_of
 from balsa_store.client.session import Session
+from balsa_store.mvcc.errors import Code
 
 HEADERS = b"Content-Type: application/json\r\n"
 # With this header, an etcd member that knows no leader refuses at once, instead of letting the request wait.

@@ -17,7 +17,8 @@ from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
 from balsa_certs.tls import client_context
 from balsa_store.client import PermissionDenied, StoreClient, StoreError
-from balsa_store.raft import Join, Member
+from balsa_store.raft.config import Join
+from balsa_store.raft.interface import Member
 
 TIMEOUT_S = 10.0
 ATTEMPT_TIMEOUT_S = 2.0

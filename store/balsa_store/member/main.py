@@ -45,9 +45,10 @@ from balsa_store.member import (
 from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.frontends import Frontends
 from balsa_store.member.join import ask_cluster, join_context
-from balsa_store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
 from balsa_store.raft.config import Limits as RaftLimits
-from balsa_store.raft.errors import Differs, Diverged, Foreign, Incomplete
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.errors import Corrupted, Differs, Diverged, Foreign, Forgotten, Incomplete, StorageError
 from balsa_store.raft.network.measured import MeasuredDisk, PeerStats
 from balsa_store.raft.network.transport import PeerTransport
 from balsa_store.raft.storage import power_loss

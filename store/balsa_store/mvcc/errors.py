@@ -1,7 +1,7 @@
 """The errors that the state machine returns, with etcd's codes and messages.
 
     RequestError
-    ├── EmptyKey, DuplicateKey, TooManyOps, ValueProvided, LeaseProvided, InvalidSort   the request is malformed
+    ├── EmptyKey, DuplicateKey, TooManyOps, ValueProvided, LeaseProvided   the request is malformed
     ├── KeyNotFound                 ignore_value or ignore_lease on a key that is not there
     ├── Compacted, FutureRevision   the revision cannot be read
     ├── LeaseNotFound, LeaseExists, LeaseTtlTooLarge
@@ -18,6 +18,8 @@ from typing import ClassVar
 
 
 class Code(IntEnum):
+    """The gRPC status codes that etcd uses."""
+
     OK = 0
     CANCELLED = 1
     UNKNOWN = 2
@@ -27,6 +29,7 @@ class Code(IntEnum):
     PERMISSION_DENIED = 7
     RESOURCE_EXHAUSTED = 8
     FAILED_PRECONDITION = 9
+    ABORTED = 10
     OUT_OF_RANGE = 11
     UNIMPLEMENTED = 12
     INTERNAL = 13
@@ -71,11 +74,6 @@ class TooManyOps(RequestError):
 class DuplicateKey(RequestError):
     code = Code.INVALID_ARGUMENT
     message = "etcdserver: duplicate key given in txn request"
-
-
-class InvalidSort(RequestError):
-    code = Code.INVALID_ARGUMENT
-    message = "etcdserver: invalid sort option"
 
 
 class Compacted(RequestError):

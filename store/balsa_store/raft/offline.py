@@ -23,7 +23,7 @@ from balsa_store.raft.storage.disk import Disk
 from balsa_store.raft.storage.log import FIRST
 from balsa_store.raft.storage.record import HEADER_BYTES, Scan, check_header, scan
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
-from balsa_store.raft.storage.wal import SUFFIX, Entry, WalState, replay, segment_numbers
+from balsa_store.raft.storage.wal import Entry, WalState, replay, segment_numbers, segment_path
 
 
 class Tail(NamedTuple):
@@ -151,11 +151,11 @@ def _read_log(
     numbers = segment_numbers(disk, directory)
     missing = [before + 1 for before, after in pairwise(numbers) if after != before + 1]
     for number in numbers:
-        path = directory / f"{number:016x}{SUFFIX}"
+        path = segment_path(directory, number)
         damage = None
         try:
             if number - 1 in missing:
-                raise Corrupted(directory / f"{number - 1:016x}{SUFFIX}", 0, "the segment is missing")
+                raise Corrupted(segment_path(directory, number - 1), 0, "the segment is missing")
             scanned = _scan_segment(path, disk.read(path), number, last_batch, number == numbers[-1])
         except Corrupted as error:
             if not up_to_damage:

@@ -15,7 +15,7 @@ from balsa_launcher.state import spec_file
 from balsa_launcher.supervisor import store_members
 from balsa_store.backup import etcd_restore, new_members, recovery
 from balsa_store.cli import snapshot_command
-from balsa_store.raft import RaftConfig
+from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Change, Membership, Operation
 from balsa_store.raft.storage import origin

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from balsa_base.program.process import FatalError, Lifecycle
-from balsa_store.raft import RaftNode
+from balsa_store.raft.engine import RaftNode
 from tests.sim.cluster import nodes, programs
 from tests.sim.cluster.disk import Disk
 from tests.sim.cluster.journal import Journal

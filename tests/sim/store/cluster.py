@@ -6,7 +6,8 @@ import math
 from collections.abc import Callable, Sequence
 
 from balsa_store.data_version import LATEST_VERSION, SESSIONS_VERSION
-from balsa_store.raft import Join, Limits, Member
+from balsa_store.raft.config import Join, Limits
+from balsa_store.raft.interface import Member
 from tests.sim.store.disk import SimDisk
 from tests.sim.store.invariants import Invariants
 from tests.sim.store.member import SimMember, url

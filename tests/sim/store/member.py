@@ -18,12 +18,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from balsa_store.mvcc.errors import RequestError
-from balsa_store.raft import DiskFailed, Join, RaftConfig, Removed, StorageError, member_id
 from balsa_store.raft.codec import Message
+from balsa_store.raft.config import Join, RaftConfig
 from balsa_store.raft.core.replica import Replica
 from balsa_store.raft.engine import PARTING_S
+from balsa_store.raft.errors import DiskFailed, Removed, StorageError
 from balsa_store.raft.interface import NotLeader, ProposalDropped, RaftError, Stopped
-from balsa_store.raft.membership import Change, Membership, Operation
+from balsa_store.raft.membership import Change, Membership, Operation, member_id
 from balsa_store.raft.network.greeting import Verdict
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotWriter

@@ -11,7 +11,7 @@ from balsa_base.program.process import FatalError, Lifecycle
 from balsa_store.backup import recovery
 from balsa_store.client import StoreClient
 from balsa_store.member import config_file, flags, main, new_cluster
-from balsa_store.raft import StorageError
+from balsa_store.raft.errors import StorageError
 from tests.store.members import Cluster, client_context_of, running_cluster
 from tests.support.ports import free_port
 from tests.support.tables import outcome

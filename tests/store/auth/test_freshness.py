@@ -10,7 +10,7 @@ from balsa_store.auth import passwords
 from balsa_store.auth.tokens import digest
 from balsa_store.errors import NotLeader
 from balsa_store.mvcc.messages import CompactionRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
-from balsa_store.raft import ReadTimeout
+from balsa_store.raft.interface import ReadTimeout
 from balsa_store.service import messages as m
 from balsa_store.service.auth import Token, TokenKeeper
 from balsa_store.service.methods import METHODS

@@ -15,7 +15,7 @@ from balsa_store.auth.tokens import digest
 from balsa_store.cli import credentials
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import PutRequest
-from balsa_store.raft import ReadTimeout
+from balsa_store.raft.interface import ReadTimeout
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.auth_messages import AUTH
 from balsa_store.state import log_commands as c

@@ -14,8 +14,9 @@ from balsa_store.backup import recovery, snapshot_file
 from balsa_store.client import PermissionDenied, StoreClient
 from balsa_store.member import flags, main, new_cluster, rejoin
 from balsa_store.mvcc.messages import PutRequest
-from balsa_store.raft import Corrupted, Join, Member, RaftConfig
-from balsa_store.raft.errors import NewerFormat
+from balsa_store.raft.config import Join, RaftConfig
+from balsa_store.raft.errors import Corrupted, NewerFormat
+from balsa_store.raft.interface import Member
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.snapshot import SnapshotMeta

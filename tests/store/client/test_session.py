@@ -8,7 +8,6 @@ import pytest
 from balsa_store.client import Op
 from balsa_store.client import channel_codec as codec
 from balsa_store.client.errors import (
-    Code,
     InvalidArgument,
     LeaseNotFound,
     OutcomeUnknown,
@@ -18,6 +17,7 @@ from balsa_store.client.errors import (
 )
 from balsa_store.client.login import Login, Token
 from balsa_store.client.session import Session
+from balsa_store.mvcc.errors import Code
 from balsa_store.mvcc.messages import Refusal
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

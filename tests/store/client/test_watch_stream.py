@@ -19,9 +19,10 @@ from balsa_base.transport import frames
 from balsa_store.client import StoreClient
 from balsa_store.client.channel_frames import WATCH_TYPE
 from balsa_store.client.codec import b64
-from balsa_store.client.errors import Code, Compacted, InvalidArgument, PermissionDenied, StoreError
+from balsa_store.client.errors import Compacted, InvalidArgument, PermissionDenied, StoreError
 from balsa_store.client.prefix import Renaming
 from balsa_store.client.watch import Watch
+from balsa_store.mvcc.errors import Code
 from tests.store.client.test_watch_position import created, events, shown
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

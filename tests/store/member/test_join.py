@@ -4,7 +4,8 @@ import pytest
 
 from balsa_base.program.process import FatalError
 from balsa_store.member.join import ask_cluster
-from balsa_store.raft import Join, Member
+from balsa_store.raft.config import Join
+from balsa_store.raft.interface import Member
 from tests.store.members import client_context_of, running_cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")

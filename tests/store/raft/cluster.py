@@ -8,7 +8,8 @@ from typing import Any
 
 from balsa_certs.ca import CertificateAuthority
 from balsa_certs.tls import client_context, server_context
-from balsa_store.raft import Limits, RaftConfig, RaftNode
+from balsa_store.raft.config import Limits, RaftConfig
+from balsa_store.raft.engine import RaftNode
 from tests.store.raft.toy import Toy
 from tests.support.ports import free_port
 from tests.support.virtual_time import now

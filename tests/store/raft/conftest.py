@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from balsa_certs.ca import CertificateAuthority
-from balsa_store.raft import Limits
+from balsa_store.raft.config import Limits
 from tests.store.raft.cluster import Cluster
 
 

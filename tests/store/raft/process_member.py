@@ -16,7 +16,9 @@ import uvloop
 
 from balsa_base.program import logs
 from balsa_certs.tls import client_context, server_context
-from balsa_store.raft import RaftConfig, RaftError, RaftNode
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.interface import RaftError
 from tests.store.raft.toy import Toy
 
 

@@ -10,12 +10,12 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from balsa_store.raft import Limits, RaftConfig, member_id
 from balsa_store.raft.codec import LENGTH as FRAME_LENGTH
 from balsa_store.raft.codec import Message, decode, encode
+from balsa_store.raft.config import Limits, RaftConfig
 from balsa_store.raft.core.replica import Replica
 from balsa_store.raft.interface import RaftError
-from balsa_store.raft.membership import Change, Operation
+from balsa_store.raft.membership import Change, Operation, member_id
 from balsa_store.raft.storage.directory import open_storage
 from tests.store.raft.introduction import introduce
 from tests.store.raft.memory_disk import MemoryDisk

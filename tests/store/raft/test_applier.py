@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsa_store.raft import Limits
+from balsa_store.raft.config import Limits
 from balsa_store.raft.core.applier import Applier
 from balsa_store.raft.core.proposals import Proposals
 from tests.store.raft.scripted import Scripted, commands

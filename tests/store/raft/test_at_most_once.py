@@ -7,9 +7,11 @@ from itertools import product
 
 import pytest
 
-from balsa_store.raft import Join, Limits, Member, OutcomeUnknown, ProtocolError
 from balsa_store.raft.codec import LENGTH, decode, encode
+from balsa_store.raft.config import Join, Limits
 from balsa_store.raft.core.proposals import Proposals
+from balsa_store.raft.errors import ProtocolError
+from balsa_store.raft.interface import Member, OutcomeUnknown
 from balsa_store.raft.membership import Change, Operation
 from balsa_store.raft.storage.entry import Kind, unpack_change
 from tests.store.raft.simulated import Outcome, SimulatedCluster, ident, small, url

@@ -7,7 +7,9 @@ from contextlib import suppress
 
 import pytest
 
-from balsa_store.raft import FaultyDisk, RaftError, RaftNode
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.interface import RaftError
+from balsa_store.raft.storage.disk import FaultyDisk
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.simulated import SimulatedCluster
 from tests.support.waiting import eventually

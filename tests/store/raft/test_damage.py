@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Corrupted, Diverged, EntriesLost, offline
+from balsa_store.raft import offline
+from balsa_store.raft.errors import Corrupted, Diverged, EntriesLost
 from balsa_store.raft.storage import watermark
 from balsa_store.raft.storage.log import FIRST
 from balsa_store.raft.storage.wal import Wal

@@ -7,17 +7,10 @@ import threading
 
 import pytest
 
-from balsa_store.raft import (
-    Corrupted,
-    DataDirLocked,
-    DiskFailed,
-    FaultyDisk,
-    OutcomeUnknown,
-    Stopped,
-    WrongMember,
-)
 from balsa_store.raft.engine import RaftNode
-from balsa_store.raft.storage.disk import DiskFaults
+from balsa_store.raft.errors import Corrupted, DataDirLocked, DiskFailed, WrongMember
+from balsa_store.raft.interface import OutcomeUnknown, Stopped
+from balsa_store.raft.storage.disk import DiskFaults, FaultyDisk
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.toy import Toy
 from tests.support.waiting import eventually

@@ -7,7 +7,9 @@ import asyncio
 import pytest
 
 from balsa_store.errors import RequestError
-from balsa_store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.errors import Removed
+from balsa_store.raft.interface import Member, MembershipError, NotLeader, ReadTimeout
 from balsa_store.service.membership import ClusterService
 from tests.store.raft.cluster import Cluster
 from tests.support.ports import free_port

@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock, Mock
 import msgpack
 import pytest
 
-from balsa_store.raft import Member
 from balsa_store.raft.codec import encode
 from balsa_store.raft.errors import Corrupted, NewerFormat
+from balsa_store.raft.interface import Member
 from balsa_store.raft.repair import exchange
 from balsa_store.raft.repair.repairer import Repairer
 from balsa_store.raft.storage import record

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_store.raft import Forgotten, Member
+from balsa_store.raft.errors import Forgotten
+from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.network.greeting import Greeter, Verdict
 from balsa_store.raft.storage import identity

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Diverged, RaftConfig
+from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.core.safety import check_history
+from balsa_store.raft.errors import Diverged
 from balsa_store.raft.history_check import HistoryCheck
 from balsa_store.raft.storage.directory import open_storage
 from tests.store.raft.memory_disk import MemoryDisk

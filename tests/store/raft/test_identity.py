@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Forgotten, Join, Removed
-from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.config import Join, RaftConfig
+from balsa_store.raft.errors import Forgotten, Removed
 from balsa_store.raft.membership import Change, Member, Operation
 from balsa_store.raft.network.greeting import Verdict
 from balsa_store.raft.storage import small_file

@@ -2,7 +2,8 @@
 
 from dataclasses import replace
 
-from balsa_store.raft import Join, Limits, offline
+from balsa_store.raft import offline
+from balsa_store.raft.config import Join, Limits
 from balsa_store.raft.membership import Change, Operation
 from balsa_store.raft.storage.entry import after_changes
 from tests.store.raft.scripted import change

@@ -2,8 +2,8 @@
 
 import pytest
 
-from balsa_store.raft import Stopped
 from balsa_store.raft.core.leadership import Leadership
+from balsa_store.raft.interface import Stopped
 from balsa_store.raft.membership import Operation
 from tests.store.raft.scripted import Scripted, change, commands, fields, to
 from tests.store.raft.simulated import ident

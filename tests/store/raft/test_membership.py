@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from balsa_store.raft import MembershipError, Role
 from balsa_store.raft.config import Join
-from balsa_store.raft.interface import Member
+from balsa_store.raft.interface import Member, MembershipError, Role
 from balsa_store.raft.membership import Change, Membership, Operation, cluster_id, member_id
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember, ident, small, url
 

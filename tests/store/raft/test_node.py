@@ -11,25 +11,19 @@ from unittest.mock import AsyncMock
 import pytest
 
 from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION
-from balsa_store.raft import (
+from balsa_store.raft import engine, member_chores
+from balsa_store.raft.config import Join, RaftConfig
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.errors import (
     CannotJoin,
     Corrupted,
     DataDirLocked,
     DiskFailed,
     EntriesLost,
     Forgotten,
-    Join,
-    Member,
-    MembershipError,
-    NotLeader,
-    OutcomeUnknown,
-    RaftConfig,
-    RaftNode,
     Removed,
-    Stopped,
-    engine,
-    member_chores,
 )
+from balsa_store.raft.interface import Member, MembershipError, NotLeader, OutcomeUnknown, Stopped
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.network.greeting import Verdict
 from balsa_store.raft.storage.disk import OsDisk

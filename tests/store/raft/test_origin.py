@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Corrupted
+from balsa_store.raft.errors import Corrupted
 from balsa_store.raft.storage import origin
 from balsa_store.raft.storage.disk import OsDisk
 

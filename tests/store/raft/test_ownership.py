@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Forgotten, RaftConfig, WrongMember
-from balsa_store.raft.errors import Foreign, Incomplete
+from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.errors import Foreign, Forgotten, Incomplete, WrongMember
 from balsa_store.raft.membership import Change, Membership, Operation
 from balsa_store.raft.storage import identity
 from balsa_store.raft.storage.directory import is_unused, open_storage

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Corrupted, offline
+from balsa_store.raft import offline
 from balsa_store.raft.codec import LENGTH, decode, encode
-from balsa_store.raft.errors import NewerFormat
+from balsa_store.raft.errors import Corrupted, NewerFormat
 from balsa_store.raft.repair import answers
 from balsa_store.raft.repair.repairer import Repairer
 from balsa_store.raft.storage import record, wal, watermark

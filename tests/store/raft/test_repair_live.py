@@ -9,7 +9,9 @@ from contextlib import closing
 import pytest
 
 from balsa_certs.tls import client_context
-from balsa_store.raft import Corrupted, RaftNode, background
+from balsa_store.raft import background
+from balsa_store.raft.engine import RaftNode
+from balsa_store.raft.errors import Corrupted
 from balsa_store.raft.network.transport import address
 from balsa_store.raft.repair import exchange
 from balsa_store.raft.storage.snapshot import SnapshotWriter

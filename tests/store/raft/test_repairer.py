@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Member, offline
+from balsa_store.raft import offline
 from balsa_store.raft.errors import Corrupted
+from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.repair import answers, scrub
 from balsa_store.raft.repair.repairer import Repairer

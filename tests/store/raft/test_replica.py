@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from balsa_store.raft import NotLeader, ReadTimeout
+from balsa_store.raft.interface import NotLeader, ReadTimeout
 from balsa_store.raft.membership import Membership, Operation
 from balsa_store.raft.storage.entry import pack_change
 from tests.store.raft.scripted import Scripted, change, commands, fields, to

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsa_store.raft import Limits
+from balsa_store.raft.config import Limits
 from balsa_store.raft.core.replication import BURST_S, SNAPSHOT_RETRY_S
 from balsa_store.raft.membership import Operation
 from balsa_store.raft.storage.snapshot import SnapshotMeta

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from balsa_store.raft import Limits
+from balsa_store.raft.config import Limits
 from balsa_store.raft.membership import MAX_URL_BYTES, Change, Operation
 from balsa_store.raft.storage.entry import Kind, unpack_change, unpack_commands
 from tests.store.raft.scripted import Scripted, change, fields, learner_added, to

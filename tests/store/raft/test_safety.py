@@ -6,8 +6,8 @@ from contextlib import nullcontext
 
 import pytest
 
-from balsa_store.raft import Diverged
 from balsa_store.raft.core.safety import check_agreement, trim_append
+from balsa_store.raft.errors import Diverged
 from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import SimulatedCluster
 

@@ -16,7 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Join, Member
+from balsa_store.raft.config import Join
+from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Change, Operation
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.simulated import Outcome, SimulatedCluster, SimulatedMember, ident, url

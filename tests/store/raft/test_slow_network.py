@@ -6,7 +6,7 @@ from collections import deque
 
 import pytest
 
-from balsa_store.raft import Limits
+from balsa_store.raft.config import Limits
 from balsa_store.raft.core.read_index import Reads
 from tests.store.raft.simulated import Outcome, SimulatedCluster
 from tests.support.tiers import later_cases_slow

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import RaftNode
+from balsa_store.raft.engine import RaftNode
 from balsa_store.raft.errors import Corrupted
 from balsa_store.raft.interface import Loading
 from balsa_store.raft.membership import Membership

@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from balsa_store.raft import Join, Member, RaftConfig, WrongMember, offline
-from balsa_store.raft.errors import Corrupted, Forgotten, StorageError
+from balsa_store.raft import offline
+from balsa_store.raft.config import Join, RaftConfig
+from balsa_store.raft.errors import Corrupted, Forgotten, StorageError, WrongMember
+from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.repair import scrub
 from balsa_store.raft.storage import small_file, watermark

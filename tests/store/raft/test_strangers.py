@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 
-from balsa_store.raft import Diverged
 from balsa_store.raft.codec import FrameReader, decode, encode
+from balsa_store.raft.errors import Diverged
 from balsa_store.raft.interface import Member
 from balsa_store.raft.network import peer_requests, transport
 from balsa_store.raft.network.greeting import Verdict

@@ -2,9 +2,10 @@
 
 import pytest
 
-from balsa_store.raft import Limits, MembershipError, NotLeader, OutcomeUnknown, Stopped
+from balsa_store.raft.config import Limits
 from balsa_store.raft.core.proposals import Proposals
 from balsa_store.raft.core.read_index import Reads, Rounds
+from balsa_store.raft.interface import MembershipError, NotLeader, OutcomeUnknown, Stopped
 from balsa_store.raft.membership import Operation
 from tests.store.raft.scripted import change
 from tests.store.raft.simulated import Outcome

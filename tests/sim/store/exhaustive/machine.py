@@ -17,8 +17,8 @@ from pathlib import Path
 from types import FunctionType, SimpleNamespace
 from typing import NamedTuple
 
-from balsa_store.raft import Join, Limits
 from balsa_store.raft.codec import LENGTH, decode, encode
+from balsa_store.raft.config import Join, Limits
 from balsa_store.raft.interface import Member, Role
 from balsa_store.raft.membership import Change, Membership, Operation
 from tests.sim.store.disk import PowerLoss, SimDisk

@@ -7,7 +7,7 @@ the new leader has added. So the rule is checked inside the members.
 from __future__ import annotations
 
 from balsa_store.lease.clock import LeaseClock
-from balsa_store.raft import RaftNode
+from balsa_store.raft.engine import RaftNode
 from balsa_store.raft.interface import Role
 from balsa_store.state import log_commands
 from tests.sim.cluster.process import Process, now

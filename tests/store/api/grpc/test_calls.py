@@ -16,7 +16,7 @@ from balsa_base.transport.http2_frames import SETTING_HEADER_TABLE_SIZE
 from balsa_store.api.grpc import server
 from balsa_store.api.grpc.header_block import TRAILERS_OK
 from balsa_store.api.grpc.keepalive import PingPolicy
-from balsa_store.raft import RaftConfig
+from balsa_store.raft.config import RaftConfig
 from balsa_store.service.service import StoreService
 from tests.store.api.grpc.peer import Peer, Refused, framed
 from tests.store.api.grpc.test_methods import refusal
