@@ -1,4 +1,4 @@
-"""Reads the memory usage and the descendants of the cluster's processes from /proc."""
+"""Reads the state, the usage and the descendants of processes from /proc. A thread's ID works like a PID."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ def pss_bytes(pid: int) -> int:
 
 def cpu_s(pid: int) -> float:
     """Return the CPU time that a process has used; 0 if it cannot be read."""
-    fields = _fields(pid)
+    fields = stat_fields(pid)
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK") if fields else 0.0
 
 
 def state(pid: int) -> str:
     """Return the letter of a process's state, such as "T" for one that a signal has stopped; "" if it is gone."""
-    return next(iter(_fields(pid)), "")
+    return next(iter(stat_fields(pid)), "")
 
 
 def exit_status(pid: int) -> int | None:
     """Return the wait status of somebody else's child, unless its parent has reaped it already."""
-    fields = _fields(pid)
+    fields = stat_fields(pid)
     return int(fields[49]) if fields[:1] == ["Z"] and len(fields) > 49 else None
 
 
@@ -48,13 +48,14 @@ def descendants(root: int, *others: int) -> list[int]:
     children: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
-            children.setdefault(_parent_pid(int(entry.name)), []).append(int(entry.name))
-    found, queue = [], [root, *others]
+            children.setdefault(parent_pid(int(entry.name)), []).append(int(entry.name))
+    pids: list[int] = []
+    queue = [root, *others]
     while queue:
         direct = children.get(queue.pop(0), [])
-        found += direct
+        pids += direct
         queue += direct
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(pids))
 
 
 def kill_descendants(root: int) -> None:
@@ -76,12 +77,18 @@ def _reap(pids: list[int]) -> None:
             os.waitpid(pid, os.WNOHANG)
 
 
-def _parent_pid(pid: int) -> int:
-    return int(fields[1]) if (fields := _fields(pid)) else 0
+def parent_pid(pid: int) -> int:
+    return int(fields[1]) if (fields := stat_fields(pid)) else 0
 
 
-def _fields(pid: int) -> list[str]:
-    """Return the fields of /proc/PID/stat that follow the name; none if the process is gone."""
+def start_ticks(pid: int) -> int | None:
+    """Return when a process started, which tells it from a later one with its PID, or None if it is gone."""
+    return int(fields[19]) if (fields := stat_fields(pid)) else None
+
+
+def stat_fields(pid: int) -> list[str]:
+    """Return the fields of /proc/PID/stat that follow the name; none if the process is gone. Index 0 is field 3
+    of proc_pid_stat(5). The name may hold any bytes, including spaces and parentheses."""
     return _read(pid, "stat").rpartition(b")")[2].decode().split()
 
 

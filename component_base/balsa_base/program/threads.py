@@ -11,9 +11,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_base.program.waiting import Polls
 
-_TIMEOUT_S, _POLL_S = 5.0, 0.001
+_TIMEOUT_S = 5.0
+_POLL_S = 0.001
 
 
 def await_rest() -> bool:
@@ -30,6 +32,6 @@ def await_rest() -> bool:
 def _states_of_others() -> Iterator[str]:
     with suppress(OSError):  # there is no /proc
         own = Path("/proc/thread-self").readlink().name
-        for task in (each for each in Path("/proc/self/task").iterdir() if each.name != own):
-            with suppress(OSError):  # it has just exited
-                yield (task / "stat").read_text(errors="replace").rpartition(") ")[2][:1]
+        for task in Path("/proc/self/task").iterdir():
+            if task.name != own and (state := process_table.state(int(task.name))):
+                yield state

@@ -9,6 +9,7 @@ import socket
 import struct
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_base.transport.unix_sockets import short_address
 
 SOCKET = "recorder.sock"
@@ -35,11 +36,7 @@ def _is_paused(connection: socket.socket) -> bool:
     if not hasattr(socket, "SO_PEERCRED"):
         return False
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    try:
-        stat = Path(f"/proc/{_CREDENTIALS.unpack(credentials)[0]}/stat").read_text()
-    except OSError:  # it runs in another PID namespace
-        return False
-    return stat.rpartition(")")[2].startswith(" T")
+    return process_table.state(_CREDENTIALS.unpack(credentials)[0]) == "T"
 
 
 def listen(directory: Path) -> socket.socket:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from itertools import starmap
 from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_control_plane.api.meta import Object
 from balsa_node.agent import qos
 from balsa_node.agent.container_usage import Figures, Kernel, Pressure
@@ -64,11 +65,8 @@ def read_processes() -> dict[int, Process]:
 
 
 def _read(pid: str) -> Process | None:
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_bytes()
-    except OSError:
+    if not (fields := process_table.stat_fields(int(pid))):
         return None
-    fields = stat[stat.rindex(b")") + 2 :].split()
     ticks = sum(int(fields[index]) for index in (11, 12, 13, 14))
     cpu_ns, memory = ticks * NS // TICKS_PER_S, int(fields[21]) * PAGE_BYTES
     return Process(int(fields[1]), cpu_ns, memory, int(pid), _mounts_of(pid), int(fields[19]))

@@ -75,7 +75,7 @@ def test_all_but_the_control_plane_stand_still_while_volumes_are_copied(tmp_path
 )
 def test_which_threads_can_still_write(tmp_path, monkeypatch, state, wchan, runs):
     (task := tmp_path / "7").mkdir()
-    (task / "stat").write_text(f"7 (a) b) {state} 1")
+    monkeypatch.setattr(freeze.process_table, "state", {7: state}.get)
     (task / "wchan").write_text(wchan)
     monkeypatch.setattr(freeze, "Path", lambda _: tmp_path)
     assert freeze._runs(7) == runs

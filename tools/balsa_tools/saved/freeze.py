@@ -82,9 +82,9 @@ def _runs(pid: int) -> bool:
     """
     for task in Path(f"/proc/{pid}/task").glob("*"):
         with contextlib.suppress(OSError):
-            state = (task / "stat").read_text().rpartition(")")[2].split()[0]
+            state = process_table.state(int(task.name))
             is_in_vfork = state == "D" and _waits_for_child(task)
-            if state not in STILL and not is_in_vfork:
+            if state and state not in STILL and not is_in_vfork:
                 return True
     return False
 

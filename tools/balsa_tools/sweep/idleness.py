@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from balsa_base.program import process_table
+
 POLL_INTERVAL_S = 0.02
 _LONGEST_TICK_S = 0.1
 _BUSY_RATE = 0.1  # an operator with a thread that never rests is compared too, only later
@@ -50,6 +52,6 @@ def wants_cpu(pids: Iterable[int]) -> bool:
     for pid in pids:
         with suppress(OSError):  # it has ended
             for thread in Path(f"/proc/{pid}/task").iterdir():
-                if (thread / "stat").read_bytes().rpartition(b") ")[2][:1] in (b"R", b"D"):
+                if process_table.state(int(thread.name)) in ("R", "D"):
                     return True
     return False

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
-from pathlib import Path
 
+from balsa_base.program import process_table
 from balsa_node.runtime.interface import PodResources, Resources
 from balsa_node.runtime.process.limits import CGROUP_ROOT, Limiter
 from balsa_node.runtime.process.shim import cgroups
@@ -64,7 +64,5 @@ def remove(path: str) -> None:
 
 
 def _start_time_ticks(pid: int) -> int:
-    try:
-        return int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19])
-    except OSError:
-        return 1 << 62
+    ticks = process_table.start_ticks(pid)
+    return 1 << 62 if ticks is None else ticks

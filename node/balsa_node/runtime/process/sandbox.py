@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from balsa_base.program import process_table
 from balsa_node.runtime.interface import ContainerState, ContainerStatus
 from balsa_node.runtime.process.isolation import Isolation
 from balsa_node.runtime.process.records import ContainerRecord, SandboxRecord
@@ -36,7 +37,7 @@ class Container:
         self._directory = directory
         self._status = status or {"state": "created"}
         self._ended = ended
-        self._first_process = (0, b"")  # its PID and start time, once a living shim has named it
+        self._first_process: tuple[int, int | None] = (0, None)  # its PID and start time, from a living shim
         self._notify_if_exited()
 
     @property
@@ -54,7 +55,7 @@ class Container:
 
     def remember_process(self, pid: int) -> None:
         """Note the first process that the shim reports. A PID from the disk may belong to another one by now."""
-        self._first_process = (pid, _start_time(pid))
+        self._first_process = (pid, process_table.start_ticks(pid))
 
     def lost(self) -> bool:
         """Mark the container as exited for an unknown reason, because its shim ended. Return whether that is a
@@ -64,7 +65,7 @@ class Container:
             return False
         # A program that has changed its user is no longer killed by the kernel when its shim dies.
         pid, start_time = self._first_process
-        if start_time and _start_time(pid) == start_time:
+        if start_time is not None and process_table.start_ticks(pid) == start_time:
             processes.kill_tree(pid)
         now = time.time_ns()
         self._status = {
@@ -104,14 +105,6 @@ class Container:
             user=self.record.user,
             unconfined=status.get("unconfined", False),
         )
-
-
-def _start_time(pid: int) -> bytes:
-    """Return when a process started, which tells it from a later one with its PID, or b"" if it is gone."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19]
-    except OSError:
-        return b""
 
 
 class Sandbox:
