@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from balsa_base.program import child_process
 from balsa_cluster.errors import BalsaError, CommandFailed
 from balsa_tools import store_variables
 
@@ -81,16 +82,7 @@ class Balsa:
         when it takes too long.
         """
         try:
-            done = subprocess.run(
-                [*self.words, *words],
-                env=self.environment,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                errors="replace",
-                timeout=timeout_s,
-                check=False,
-            )
+            done = child_process.capture([*self.words, *words], env=self.environment, timeout_s=timeout_s)
         except subprocess.TimeoutExpired as error:
             raise BalsaError(f"balsa {' '.join(words)} did not end within {timeout_s:.0f} s") from error
         return done.returncode, done.stdout, done.stderr

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from balsa_base.program import waiting
+from balsa_base.program import child_process, waiting
 from balsa_cluster import conditions, manifests
 from balsa_cluster.api import FAILURES, NO_SCHEMA_FITS, Api, Object
 from balsa_cluster.balsa import Balsa
@@ -126,9 +125,7 @@ class Namespace:
                 "kubectl is not installed; apply, get, list, delete, wait and logs do without it"
             )
         command = [program, f"--kubeconfig={self.kubeconfig}", f"--namespace={self.name}", *words]
-        done = subprocess.run(
-            command, input=input or "", capture_output=True, text=True, timeout=KUBECTL_TIMEOUT_S, check=False
-        )
+        done = child_process.capture(command, stdin=input or "", timeout_s=KUBECTL_TIMEOUT_S)
         if done.returncode:
             raise CommandFailed(f"kubectl {' '.join(words)}: {(done.stderr or done.stdout).strip()}")
         return done.stdout

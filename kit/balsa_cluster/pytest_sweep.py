@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import os
 import shlex
-import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from balsa_base.program import child_process
 from balsa_cluster.balsa import Balsa
 
 NOT_INHERITED = ("PYTEST_XDIST_", "PYTEST_CURRENT_TEST")
@@ -39,15 +39,7 @@ class Swept(pytest.Item):
             f"--scenario={self._scenario_command()}",
             *_options_as_flags(self._marker.kwargs),
         ]
-        done = subprocess.run(
-            [*balsa.words, "test-operator", *words],
-            env=inherited,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            check=False,
-        )
+        done = child_process.capture([*balsa.words, "test-operator", *words], env=inherited)
         if done.returncode:
             pytest.fail(done.stdout or done.stderr, pytrace=False)
         print(done.stdout)

@@ -16,6 +16,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
+from balsa_base.program import child_process
 from balsa_base.program.redaction import secret_values
 from balsa_control_plane.api import meta
 from balsa_launcher.cluster_file import bounded
@@ -196,9 +197,7 @@ def builder() -> str:
 
 def _works(*command: str) -> bool:
     with suppress(subprocess.TimeoutExpired, OSError):
-        return not subprocess.run(
-            command, capture_output=True, timeout=_ASK_TIMEOUT_S, check=False
-        ).returncode
+        return not child_process.capture(command, timeout_s=_ASK_TIMEOUT_S).returncode
     return False
 
 

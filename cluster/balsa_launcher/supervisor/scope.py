@@ -18,10 +18,10 @@ import os
 import re
 import socket
 import struct
-import subprocess
 import time
 from pathlib import Path
 
+from balsa_base.program import child_process
 from balsa_base.program.waiting import Polls
 from balsa_node.runtime.process import limits
 from balsa_node.runtime.process.shim import cgroups
@@ -138,7 +138,7 @@ def _call(method: str, *arguments: str) -> None:
     options = [f"--address=unix:path={_bus()}", "--allow-interactive-authorization=no"]
     command = ["busctl", *options, "call", "--", *MANAGER, method, *arguments]
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, errors="replace")
+        done = child_process.capture(command)
     except OSError as error:
         raise NoScope(f"cannot run busctl: {error.strerror}") from error
     if done.returncode:

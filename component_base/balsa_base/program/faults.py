@@ -107,12 +107,7 @@ def tell(path: Path, pid: int, wanted: dict[str, Any]) -> None:
 
     `wanted` holds arguments of `Faults`. `pid` is 0 while the process does not run.
     """
-    if wanted:
-        draft = path.with_suffix(".new")
-        draft.write_text(json.dumps(wanted))
-        draft.replace(path)
-    else:
-        path.unlink(missing_ok=True)
+    _publish(path, wanted)
     if pid:
         os.kill(pid, SIGNAL)
 
@@ -199,12 +194,18 @@ def _write_notes() -> None:
     if _notes_file is None:
         return
     with suppress(OSError):  # the run then lacks its evidence, which must not fail a request
-        if _notes:
-            draft = _notes_file.with_suffix(".draft")
-            draft.write_text(json.dumps(_notes))
-            draft.replace(_notes_file)
-        else:
-            _notes_file.unlink(missing_ok=True)
+        _publish(_notes_file, _notes)
+
+
+def _publish(path: Path, document: dict[str, Any]) -> None:
+    """Replace a file in one step, or remove it if the document is empty. It is not synced, since it is of no use
+    after a reboot."""
+    if document:
+        draft = path.with_suffix(".draft")
+        draft.write_text(json.dumps(document))
+        draft.replace(path)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def _notes_file_for(path: Path) -> Path:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from argparse import SUPPRESS, _ActionsContainer
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import orjson
 
@@ -35,7 +35,12 @@ def print_document(document: object, form: str, *, is_record: bool = False) -> N
     print(text)
 
 
-def print_table(rows: Sequence[Sequence[str]], gap: str = "   ") -> None:
+def table(rows: Sequence[Sequence[str]], gap: str = "   ", right_aligned: Container[int] = ()) -> list[str]:
+    """Lay out rows as lines with aligned columns. `right_aligned` holds the indexes of columns with numbers."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print(gap.join(map(str.ljust, row, widths)).rstrip())
+    formats = [f"{'>' if index in right_aligned else '<'}{width}" for index, width in enumerate(widths)]
+    return [gap.join(map(format, row, formats)).rstrip() for row in rows]
+
+
+def print_table(rows: Sequence[Sequence[str]], gap: str = "   ") -> None:
+    print(*table(rows, gap), sep="\n")

@@ -14,6 +14,7 @@ import json
 import socket
 from pathlib import Path
 
+from balsa_certs.files import write_atomic
 from balsa_node.network.addresses import AddressPool
 from balsa_node.network.interface import PodNetwork
 from balsa_node.network.ipv6 import SecondFamily
@@ -107,9 +108,7 @@ class LoopbackNetwork:
         """Do nothing, because pods share the host's network and have no packets of their own."""
 
     def _save(self) -> None:
-        temporary = self._file.with_suffix(".tmp")
-        temporary.write_text(json.dumps(self._addresses))
-        temporary.replace(self._file)
+        write_atomic(self._file, json.dumps(self._addresses).encode())
 
 
 def to_loopback(address: str) -> str:

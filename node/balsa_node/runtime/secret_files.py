@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from balsa_certs.files import write_atomic
+
 _VOLUME_TYPES = ("kubernetes.io~secret", "kubernetes.io~projected")
 _CONTAINERS = "runtime/sandboxes/*/containers/*"
 _CRI_RECORDS = "cri/containers/*.json"
@@ -51,6 +53,4 @@ def _blank(record: Path) -> None:
         document = json.loads(record.read_bytes())
         if any(document["config"][each] for each in _WITHOUT_VALUES):
             document["config"] |= _WITHOUT_VALUES
-            draft = record.with_name(f".{record.name}")
-            draft.write_text(json.dumps(document))
-            draft.replace(record)
+            write_atomic(record, json.dumps(document).encode())

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from balsa_base.program import output
 from balsa_launcher.wording import counted
 from balsa_tools.bench import comparison, pairing, report, samples
 from balsa_tools.bench.comparison import Row
@@ -28,13 +29,8 @@ _FORMULA = ("=", "+", "-", "@", "\t", "\r")  # a spreadsheet would compute a cel
 def table(rows: Sequence[Row]) -> list[str]:
     """Lay out the rows for the terminal. A workload that all share stands above the table."""
     header, cells = _cells(rows)
-    lines = [[each.upper() for each in header], *cells]
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-
-    def pad(at: int, cell: str) -> str:
-        return cell.ljust(widths[at]) if header[at] in _TEXTS else cell.rjust(widths[at])
-
-    laid_out = ["  ".join(pad(at, cell) for at, cell in enumerate(line)).rstrip() for line in lines]
+    numbers = [index for index, title in enumerate(header) if title not in _TEXTS]
+    laid_out = output.table([list(map(str.upper, header)), *cells], "  ", numbers)
     return [*([] if "workload" in header else [rows[0].step.title]), *laid_out, *_notes(rows)]
 
 

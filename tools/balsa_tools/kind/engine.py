@@ -9,6 +9,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from balsa_base.program import child_process
 from balsa_launcher.errors import ClusterError
 from balsa_tools.kind.command_line import quoted
 
@@ -31,14 +32,7 @@ def save(name: str, file: Path) -> None:
 
 
 def _run_engine(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [_find_engine_program(), *words],
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        errors="replace",
-        check=False,
-    )
+    return child_process.capture([_find_engine_program(), *words])
 
 
 def _find_engine_program() -> str:

@@ -7,12 +7,12 @@ moves in.
 from __future__ import annotations
 
 import os
-import subprocess
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from balsa_base.program import child_process
 from balsa_launcher.supervisor import fork, scope
 from balsa_node.runtime.interface import Resources
 from balsa_node.runtime.process import limits
@@ -125,4 +125,4 @@ def _check_survives_logout() -> Finding:
 
 
 def _command_output(*command: str) -> str:
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout.strip()
+    return child_process.capture(command).stdout.strip()

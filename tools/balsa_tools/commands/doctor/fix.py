@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from balsa_base.program import user_directories
+from balsa_base.program import child_process, user_directories
 from balsa_base.program.installation import child_command
 from balsa_launcher import settings, surroundings
 from balsa_launcher.cluster_file import reader
@@ -98,7 +97,7 @@ def _confirm(steps: Iterable[tuple[str, Sequence[Command]]], is_agreed: bool) ->
 def _left() -> str:
     """Name the obstacles that a new process finds. A profile of AppArmor holds only for those."""
     command = [*surroundings.launcher(), *child_command(f"{__name__}:_print_obstacles")]
-    done = subprocess.run(command, capture_output=True, text=True)
+    done = child_process.capture(command)
     return "their effect could not be checked" if done.returncode else done.stdout.strip()
 
 

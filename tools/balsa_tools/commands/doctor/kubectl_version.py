@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 
+from balsa_base.program import child_process
 from balsa_base.program.overload import stretched
 from balsa_control_plane.api.version import UPSTREAM
 from balsa_launcher.host import description
@@ -49,11 +50,8 @@ def _installation(distributions: tuple[str, ...], processor: str, is_root: bool)
 
 def _minor_version(kubectl: str) -> int | None:
     try:
-        done = subprocess.run(
-            [kubectl, "version", "--client", "-o", "json"],
-            capture_output=True,
-            timeout=stretched(KUBECTL_TIMEOUT_S),
-            check=False,
+        done = child_process.capture(
+            [kubectl, "version", "--client", "-o", "json"], timeout_s=stretched(KUBECTL_TIMEOUT_S)
         )
         return int(re.sub(r"\D", "", json.loads(done.stdout)["clientVersion"]["minor"]))
     except (OSError, subprocess.TimeoutExpired, ValueError, KeyError):

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from balsa_base.program import file_locks
+from balsa_base.program import child_process, file_locks
 from balsa_base.program.installation import child_command
 from balsa_node import linux
 from balsa_node.images import hosts
@@ -158,7 +158,7 @@ def obstacle() -> str:
 
 def version() -> str:
     """Return containerd's version, such as 1.6.20."""
-    output = subprocess.run(["containerd", "--version"], capture_output=True, text=True, check=False).stdout
+    output = child_process.capture(["containerd", "--version"]).stdout
     found = re.search(r"\b\d+\.\d+\.\d+\S*", output)
     return found[0] if found else "unknown"
 
