@@ -3,6 +3,7 @@
 up           the steps of `balsa up`: prepare the state, fork the supervisor (`launch`), wait (`readiness`)
 changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
+eviction     which pods a drain evicts, and how
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
 compaction   who may compact an existing etcd
 removed_settings  reset or name the settings that a cluster file no longer has

@@ -11,17 +11,16 @@ import http.client
 import itertools
 import os
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 from balsa_base.program.waiting import Polls
-from balsa_control_plane.api import shared_volumes
+from balsa_control_plane.api import meta, shared_volumes
 from balsa_control_plane.api.meta import Object
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
-from balsa_launcher.lifecycle import rollout
+from balsa_launcher.lifecycle import eviction, rollout
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file
 from balsa_node.agent.errors import VolumeError
@@ -71,47 +70,25 @@ def remove_hollow(home: Home, spec: ClusterSpec) -> None:
 
 def _drain(client: ClusterClient, name: str, progress: Progress) -> bool:
     """Cordon and drain a node; return False if there is no such Node. Raises ClusterError when pods cannot be
-    evicted, and then uncordons it."""
-    status, message = client.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
-    if status == http.HTTPStatus.NOT_FOUND:
+    evicted, and then lifts the cordon, unless somebody else had set it."""
+    if not (nodes := _items(client, f"/api/v1/nodes?fieldSelector=metadata.name%3D{name}")):
         return False
+    _, message = client.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
     for _ in Polls(DRAIN_TIMEOUT_S, POLL_INTERVAL_S):
-        if not (pods := list(_movable(client, name))):
+        on_node = _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")
+        if not (pods := [pod for pod in on_node if not eviction.belongs_to_node(pod)]):
             return True
-        for pod in pods:
-            message = _evict(client, pod) or message
+        for pod in itertools.filterfalse(meta.is_deleting, pods):
+            status, refusal = eviction.evict(client, pod)
+            if status == TOO_MANY_REQUESTS:
+                message = refusal
         progress.waiting(f"{len(pods)} pods are moved away from {name}")
-    client.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": None}})
-    named = ", ".join(f"{each['metadata']['namespace']}/{each['metadata']['name']}" for each in pods)
+    if not meta.nested(nodes[0], "spec", "unschedulable"):
+        client.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": None}})
+    named = ", ".join(f"{meta.namespace_of(pod)}/{meta.name_of(pod)}" for pod in pods)
     raise ClusterError(
         f"{name} was not removed: its pods {named} do not end{f': {message}' if message else ''}"
     )
-
-
-def _movable(client: ClusterClient, node: str) -> Iterator[Object]:
-    """Yield the pods to evict from a node. Mirror pods and those of DaemonSets are left out, since they would come
-    back.
-    """
-    for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
-        owners = {each["kind"] for each in pod["metadata"].get("ownerReferences", [])}
-        if "DaemonSet" not in owners and "kubernetes.io/config.mirror" not in pod["metadata"].get(
-            "annotations", {}
-        ):
-            yield pod
-
-
-def _evict(client: ClusterClient, pod: Object) -> str:
-    """Evict a pod, and return why that was refused, or ""."""
-    meta = pod["metadata"]
-    if meta.get("deletionTimestamp"):
-        return ""
-    who = {"name": meta["name"], "namespace": meta["namespace"]}
-    status, message = client.change(
-        "POST",
-        f"/api/v1/namespaces/{meta['namespace']}/pods/{meta['name']}/eviction",
-        {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": who},
-    )
-    return message if status == TOO_MANY_REQUESTS else ""
 
 
 def _delete_volumes(client: ClusterClient, node: str) -> None:

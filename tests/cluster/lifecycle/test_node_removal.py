@@ -6,6 +6,7 @@ import io
 import os
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import orjson
 import pytest
@@ -248,3 +249,20 @@ def test_a_deletion_that_fails_is_reported_and_can_be_repeated(cluster, resource
     assert cluster.names(NODES) == []
     assert cluster.names(PERSISTENT_VOLUMES) == []
     assert cluster.names(PERSISTENT_VOLUME_CLAIMS) == []
+
+
+def test_a_failed_removal_keeps_the_users_own_cordon(cluster):
+    cluster.change("PATCH", "/api/v1/nodes/node-2", {"spec": {"unschedulable": True}})
+    cluster.fake.create(PODS, builders.pod("slow", namespace="shop", nodeName="node-2"))
+    with pytest.raises(ClusterError, match="do not end"):
+        cluster.remove()
+    assert cluster.fake.get(NODES, "node-2")["spec"]["unschedulable"]
+
+
+def test_an_eviction_spares_a_later_pod_with_the_same_name(cluster, monkeypatch):
+    cluster.pod("web")
+    uid = cluster.fake.get(PODS, "web", "shop")["metadata"]["uid"]
+    monkeypatch.setattr(cluster, "change", change := Mock(wraps=cluster.change))
+    cluster.remove()
+    (eviction,) = (call.args[2] for call in change.call_args_list if call.args[0] == "POST")
+    assert eviction["deleteOptions"] == {"preconditions": {"uid": uid}}

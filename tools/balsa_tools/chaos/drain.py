@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 
@@ -20,6 +20,7 @@ from balsa_control_plane.client import gvr
 from balsa_launcher import control
 from balsa_launcher.client import FAILURES, ClusterClient
 from balsa_launcher.errors import ClusterError
+from balsa_launcher.lifecycle import eviction
 from balsa_launcher.wording import failure
 from balsa_tools.chaos import aim
 from balsa_tools.chaos.planned import Strike
@@ -117,7 +118,8 @@ class Drain:
         if node["spec"].get("unschedulable"):  # somebody else's cordon must outlast the fault
             return
         patch = {"metadata": {"annotations": {CORDON_ANNOTATION: "true"}}, "spec": {"unschedulable": True}}
-        if why := self._try_api_write("PATCH", gvr.NODES.path("", meta.name_of(node)), patch)[1]:
+        path = gvr.NODES.path("", meta.name_of(node))
+        if why := _attempt(lambda: self._client.change("PATCH", path, patch))[1]:
             raise ClusterError(f"{meta.name_of(node)} cannot be cordoned: {why}")
 
     def _evict_in_steps(self, pods: list[meta.Object]) -> Iterator[bool]:
@@ -135,13 +137,7 @@ class Drain:
     def _try_eviction(self, pod: meta.Object) -> bool:
         """Try to evict a pod, and tell whether it is evicted or gone."""
         name, namespace = meta.name_of(pod), meta.namespace_of(pod)
-        eviction = {
-            "apiVersion": "policy/v1",
-            "kind": "Eviction",
-            "metadata": {"name": name, "namespace": namespace},
-            "deleteOptions": {"preconditions": {"uid": meta.uid_of(pod)}},
-        }
-        status, why = self._try_api_write("POST", gvr.PODS.path(namespace, name, "eviction"), eviction)
+        status, why = _attempt(lambda: eviction.evict(self._client, pod))
         if why:
             self.refusal = f"pod/{name}: {why.rstrip('.')}"
         else:
@@ -161,12 +157,6 @@ class Drain:
         held = control.call(self._client.home, {"op": "faults", "ids": [self.lease]})["faults"]
         return bool(held) and time.monotonic() < end_s
 
-    def _try_api_write(self, method: str, path: str, body: meta.Object) -> tuple[int, str]:
-        try:
-            return self._client.change(method, path, body)
-        except FAILURES as error:
-            return 0, failure(error)
-
     def _list_nodes(self) -> list[meta.Object]:
         return aim.listed(self._client, gvr.NODES, "", "balsa.dev/hollow!=true")
 
@@ -174,12 +164,16 @@ class Drain:
         return aim.listed(self._client, gvr.PODS, self._namespace, self._selector)
 
 
+def _attempt(write: Callable[[], tuple[int, str]]) -> tuple[int, str]:
+    try:
+        return write()
+    except FAILURES as error:
+        return 0, failure(error)
+
+
 def _is_movable(pod: meta.Object) -> bool:
-    owner = meta.controller_of(pod)
-    is_active = meta.nested(pod, "status", "phase") not in ("Succeeded", "Failed") and not meta.is_deleting(
-        pod
-    )
-    return is_active and owner is not None and owner.get("kind") not in ("DaemonSet", "Node")
+    has_ended = meta.nested(pod, "status", "phase") in ("Succeeded", "Failed") or meta.is_deleting(pod)
+    return not has_ended and meta.controller_of(pod) is not None and not eviction.belongs_to_node(pod)
 
 
 def _namespace_and_owner(pod: meta.Object) -> tuple[str, str]:
