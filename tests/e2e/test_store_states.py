@@ -4,7 +4,6 @@ A command either works, or refuses and names the true cause. It never hangs, and
 """
 
 import enum
-import json
 import os
 import re
 import shlex
@@ -157,10 +156,7 @@ class Site(Cluster):
 
     def post(self, path, **body):
         url = f"{self.spec.store_members()['store-1']}/v3/{path}"
-        status, answer = client.store_post(
-            url, client.store_context(Home(self.home)), json.dumps(body).encode()
-        )
-        assert status == 200, answer
+        client.store_post(url, client.store_context(Home(self.home)), body)
 
     def own_keys(self):
         return self.store(lambda store: store.range(b"own/", prefix_end(b"own/"), serializable=True)).kvs

@@ -120,7 +120,7 @@ class PollingClient(ClusterClient):
 
 
 class Refused(ClusterError):
-    """An API server has answered with an error. `resource` is what its details name, such as "namespaces"."""
+    """A server has answered with an error. `resource` is what its details name, such as "namespaces"."""
 
     def __init__(self, status: int, message: str, resource: str = "") -> None:
         super().__init__(message)
@@ -155,14 +155,7 @@ class ApiClient:
             )
         except FAILURES as error:
             raise ClusterError(f"no API server has answered {method} {path}: {error}") from error
-        try:
-            document: dict[str, Any] = orjson.loads(answer)
-        except orjson.JSONDecodeError:
-            raise Refused(status, answer.decode(errors="replace").strip() or f"HTTP {status}") from None
-        if status >= 400:
-            resource = (document.get("details") or {}).get("kind", "")
-            raise Refused(status, str(document.get("message") or f"HTTP {status}"), resource)
-        return document
+        return _decoded(status, answer)
 
 
 def store_context(home: Home) -> ssl.SSLContext:
@@ -173,11 +166,32 @@ def store_context(home: Home) -> ssl.SSLContext:
 
 
 def store_post(
-    url: str, context: ssl.SSLContext, body: bytes = b"{}", timeout_s: float = REQUEST_TIMEOUT_S
-) -> tuple[int, bytes]:
-    """POST to a store member's JSON gateway as the user whom the certificate names, and return the status and the
-    body. Raises `FAILURES`."""
-    return request("POST", url, context, body, headers=certificate_login.HEADERS, timeout_s=timeout_s)
+    url: str,
+    context: ssl.SSLContext,
+    body: Mapping[str, Any] | None = None,
+    timeout_s: float = REQUEST_TIMEOUT_S,
+) -> dict[str, Any]:
+    """POST to a store member's JSON gateway as the user whom the certificate names, and return the decoded answer.
+    Raises Refused for an error status, and ClusterError if there is no answer."""
+    data = orjson.dumps(body or {})
+    try:
+        return _decoded(
+            *request("POST", url, context, data, headers=certificate_login.HEADERS, timeout_s=timeout_s)
+        )
+    except FAILURES as error:
+        raise ClusterError(failure(error)) from error
+
+
+def _decoded(status: int, answer: bytes) -> dict[str, Any]:
+    """Decode the JSON answer of an API server or a store member. Raises Refused."""
+    try:
+        document: dict[str, Any] = orjson.loads(answer)
+    except orjson.JSONDecodeError:
+        raise Refused(status, answer.decode(errors="replace").strip() or f"HTTP {status}") from None
+    if status >= 400:
+        resource = (document.get("details") or {}).get("kind", "")
+        raise Refused(status, str(document.get("message") or f"HTTP {status}"), resource)
+    return document
 
 
 def get(url: str, context: ssl.SSLContext) -> tuple[int, bytes]:

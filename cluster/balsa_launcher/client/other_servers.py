@@ -97,19 +97,17 @@ def report(cluster: ClusterClient, server: Server) -> Report | None:
 
 def members(cluster: ClusterClient, url: str) -> list[dict[str, Any]]:
     """List the members of Balsa's store as one of them knows them, even without a leader; none if it is silent."""
-    with suppress(*client.FAILURES, orjson.JSONDecodeError):
-        _, body = client.store_post(f"{url}/v3/cluster/member/list", cluster.store_context)
-        return list(orjson.loads(body).get("members", ()))
+    with suppress(ClusterError):
+        return list(
+            client.store_post(f"{url}/v3/cluster/member/list", cluster.store_context).get("members", ())
+        )
     return []
 
 
 def member_status(cluster: ClusterClient, url: str) -> dict[str, Any] | None:
     """Return the etcd status of a member of Balsa's store, or None if it does not answer."""
-    with suppress(*client.FAILURES, orjson.JSONDecodeError):
-        status, body = client.store_post(
-            f"{url}/v3/maintenance/status", cluster.store_context, timeout_s=TIMEOUT_S
-        )
-        return orjson.loads(body) if status == HTTPStatus.OK else None
+    with suppress(ClusterError):
+        return client.store_post(f"{url}/v3/maintenance/status", cluster.store_context, timeout_s=TIMEOUT_S)
     return None
 
 

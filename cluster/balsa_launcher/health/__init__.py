@@ -24,11 +24,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from itertools import takewhile
-from pathlib import Path
 from typing import Any, TypeVar
 
-import orjson
-
+from balsa_base.program import process_table
 from balsa_base.program.overload import Deadline
 from balsa_certs.errors import CertsError
 from balsa_launcher import client, control
@@ -146,10 +144,7 @@ def with_signals(rows: Sequence[Row]) -> list[Row]:
 
 
 def _is_stopped(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
-    except (OSError, IndexError):
-        return False
+    return process_table.state(pid) == "T"
 
 
 def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -159,10 +154,8 @@ def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[
     for row in store_rows(rows):
         if not absence(row):
             url = f"https://127.0.0.1:{row['port']}/v3/maintenance/status"
-            with suppress(*client.FAILURES, orjson.JSONDecodeError):
-                status, body = client.store_post(url, context)
-                if status == 200:
-                    yield row["name"], orjson.loads(body)
+            with suppress(ClusterError):
+                yield row["name"], client.store_post(url, context)
 
 
 def _spread_members(home: Home) -> dict[str, str]:

@@ -10,11 +10,8 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import http.client
 import time
 from typing import Any
-
-import orjson
 
 from balsa_base.program.waiting import Polls
 from balsa_launcher import client, control, health
@@ -26,7 +23,6 @@ from balsa_launcher.lifecycle import crash_loop, rollout
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import intents, pki, ports, spec_file
 from balsa_launcher.supervisor import store_members
-from balsa_launcher.wording import failure
 
 TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.1
@@ -192,14 +188,7 @@ def ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any], first
         if name == besides or name in absent:
             continue
         try:
-            status, data = client.store_post(
-                f"{endpoint}/v3/cluster/{path}", api.store_context, orjson.dumps(body)
-            )
-            answer: dict[str, Any] = orjson.loads(data)
-        except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:
-            why = failure(error)
-            continue
-        if status == 200:
-            return answer
-        why = str(answer.get("message", f"HTTP {status}"))
+            return client.store_post(f"{endpoint}/v3/cluster/{path}", api.store_context, body)
+        except ClusterError as error:
+            why = str(error)
     raise ClusterError(f"the store does not change its members: {why}")

@@ -105,8 +105,7 @@ def up(
             specification(home, request)  # A request that is refused must not turn the machines on.
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
-        _check_egress(home, request)
-        _check_compaction(home, request)
+        _check_change(home, request)
         try:
             upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         except StoreRefuses:
@@ -119,17 +118,14 @@ def up(
             return _start_or_join(home, request, exec_, began, progress, meanwhile)
 
 
-def _check_egress(home: Home, request: ChangeRequest) -> None:
-    """Refuse `--egress off` for an existing cluster where it cannot be enforced, before anything is restarted."""
-    if (stored := spec_file.load(home)) is not None:
-        egress_limits.require_enforced(home, changes.apply(stored, request))
-
-
-def _check_compaction(home: Home, request: ChangeRequest) -> None:
-    """Refuse a reset that would begin to compact the history of other programs in an existing etcd."""
-    if (stored := spec_file.load(home)) is None or not stored.is_compaction_off():
+def _check_change(home: Home, request: ChangeRequest) -> None:
+    """Before an existing cluster is restarted, refuse `--egress off` where it cannot be enforced, and a reset that
+    would begin to compact the history of other programs in an existing etcd."""
+    if (stored := spec_file.load(home)) is None:
         return
-    if (wanted := changes.apply(stored, request)).etcd_servers and not wanted.is_compaction_off():
+    wanted = changes.apply(stored, request)
+    egress_limits.require_enforced(home, wanted)
+    if stored.is_compaction_off() and wanted.etcd_servers and not wanted.is_compaction_off():
         from balsa_launcher.lifecycle import etcd
 
         etcd.require_choice_to_compact(home, wanted)
