@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     import ssl
 
     from balsa_store.client import StoreClient
+    from balsa_store.client.access import Access
     from balsa_store.client.login import Login
 
 REQUEST_TIMEOUT_S = 5.0
@@ -64,6 +65,14 @@ class StoreAccess:
         given = {"ENDPOINTS": self.servers, "CACERT": self.cafile, "CERT": self.certfile, "KEY": self.keyfile}
         given["USER"] = f"{login.user}:{login.password}" if login else ""
         return {f"ETCDCTL_{name}": value for name, value in given.items() if value}
+
+    def as_etcdctl(self) -> Access:
+        """Return this access as the store's own commands take it. Raises ClusterError."""
+        from balsa_store.client.access import Access
+
+        login = self.login()
+        password = login.password if login else ""
+        return Access(self.servers, self.cafile, self.certfile, self.keyfile, self.user, password)
 
     def etcdctl(self) -> str:
         """Return the beginning of a shell command that runs etcdctl on this store, whatever variables are set.

@@ -6,8 +6,8 @@ disturbed. Kubernetes' keys and their leases are left to `Cluster.restore`.
 
 from __future__ import annotations
 
+import asyncio
 import itertools
-import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from balsa_cluster.cluster import Cluster
+from balsa_cluster.errors import BalsaError
 from balsa_cluster.store.blocking import _Loop
-from balsa_cluster.store.connection import _client, _settings_from_variables
+from balsa_cluster.store.connection import _client
 from balsa_cluster.store.errors import _translated
-from balsa_launcher.lifecycle import own_keys
+from balsa_launcher.lifecycle import own_data, own_keys
 from balsa_store import client as library
-from balsa_store.backup import snapshot_file
-from balsa_store.client import pages
+from balsa_store.cli import snapshot_download
+from balsa_store.client.access import Access
 
 if TYPE_CHECKING:
     from balsa_store.auth.messages import Permission
@@ -79,7 +80,7 @@ class OwnData:
 
         async def connected() -> None:
             with _translated():
-                async with _client(_settings_from_variables(variables), _TIMEOUT_S) as client:
+                async with _client(Access.from_variables(variables), _TIMEOUT_S) as client:
                     await work(client)
 
         _Loop().run(connected())
@@ -97,7 +98,7 @@ class OwnData:
         if (revision, is_enabled) != (self._accounts.revision, self._accounts.is_enabled):
             users = {name: await client.auth.user_roles(name) for name in await client.auth.users()}
             roles = {name: await client.auth.permissions(name) for name in await client.auth.roles()}
-            hashes = self._password_hashes() if users else {}
+            hashes = await self._password_hashes() if users else {}
             self._accounts = _Accounts(revision, is_enabled, roles, users, hashes)
 
     async def _restore(self, client: library.StoreClient) -> None:
@@ -116,11 +117,8 @@ class OwnData:
         return any(own_keys.contains(self._reserved, key) for key in keys)
 
     async def _read_keys(self, client: library.StoreClient) -> dict[bytes, tuple[bytes, int]]:
-        found: dict[bytes, tuple[bytes, int]] = {}
-        for first, end in own_keys.without(own_keys.EVERYTHING, self._reserved):
-            async for page in pages.read(client, first, end or b"\0"):
-                found |= {each.key: (each.value, each.lease) for each in page.kvs}
-        return found
+        ranges = own_keys.without(own_keys.EVERYTHING, self._reserved)
+        return {kv.key: (kv.value, kv.lease) async for kv in own_data.scan(client, ranges)}
 
     async def _delete_new_keys(
         self, client: library.StoreClient, present: dict[bytes, tuple[bytes, int]]
@@ -179,7 +177,7 @@ class OwnData:
         wanted, present = self._accounts.users, await auth.users()
         for name in set(present) - wanted.keys():
             await auth.delete_user(name)
-        hashes = self._password_hashes() if wanted else {}
+        hashes = await self._password_hashes() if wanted else {}
         for name, roles in wanted.items():
             password_hash = self._accounts.password_hashes[name]
             if name in hashes and bool(hashes[name]) != bool(password_hash):
@@ -198,10 +196,12 @@ class OwnData:
             for role in set(roles) - set(granted):
                 await auth.grant_role(name, role)
 
-    def _password_hashes(self) -> dict[str, bytes]:
-        """Read the users' password hashes from a backup, since no request returns them."""
-        with tempfile.TemporaryDirectory(prefix="balsa-") as directory:
-            backup = Path(directory, "backup.db")
-            self._cluster.balsa("store", "snapshot", "save", str(backup))
-            state = snapshot_file.load(backup).auth.dump()
+    async def _password_hashes(self) -> dict[str, bytes]:
+        access = Access.from_variables(self._cluster._balsa.store_variables())
+        try:
+            state = await asyncio.to_thread(
+                snapshot_download.accounts, access, _TIMEOUT_S, self._cluster._balsa.home
+            )
+        except snapshot_download.FAILURES as error:
+            raise BalsaError(f"cannot read the store's users: {error}") from error
         return {user.name: user.password_hash for user in state.users}

@@ -47,13 +47,7 @@ def cluster(store, tmp_path):
     flags = {"endpoints": store.url} | {flag: str(home / "pki" / name) for flag, name in files.items()}
     variables = {f"ETCDCTL_{flag.upper()}": value for flag, value in flags.items()}
 
-    def balsa(*words):
-        assert words[:3] == ("store", "snapshot", "save")
-        assert not snapshot_command.main(
-            [*words[2:], *(f"--{flag}={value}" for flag, value in flags.items())]
-        )
-
-    return SimpleNamespace(_balsa=SimpleNamespace(home=home, store_variables=lambda: variables), balsa=balsa)
+    return SimpleNamespace(_balsa=SimpleNamespace(home=home, store_variables=lambda: variables))
 
 
 async def recorded(cluster, has_kubernetes=True):
@@ -140,7 +134,10 @@ async def test_roles_and_their_grants_are_restored(client, cluster):
 
 async def test_passwords_are_restored(client, cluster, tmp_path):
     async def password_hashes():
-        await to_thread(cluster.balsa, "store", "snapshot", "save", str(backup := tmp_path / "backup.db"))
+        backup = tmp_path / "backup.db"
+        variables = cluster._balsa.store_variables()
+        flags = [f"--{name.removeprefix('ETCDCTL_').lower()}={value}" for name, value in variables.items()]
+        assert not await to_thread(snapshot_command.main, ["save", str(backup), *flags])
         return {user.name: user.password_hash for user in snapshot_file.accounts(backup).users}
 
     auth = client.auth

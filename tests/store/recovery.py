@@ -25,7 +25,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file
 from balsa_launcher.supervisor import store_members
 from balsa_store.backup import snapshot_file
-from balsa_store.member import main
+from balsa_store.cli import main
 from balsa_store.raft.interface import RaftError
 from balsa_store.raft.storage import record
 from tests.store.members import Cluster, Member

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from balsa_store.cli import main
 from balsa_store.client import StoreError
-from balsa_store.member import main
 from tests.support.waiting import eventually
 
 from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, wait_ready

@@ -12,7 +12,7 @@ import pytest
 from balsa_launcher.components import COMPONENTS
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
-from balsa_store.member import main as store_main
+from balsa_store.cli import main as store_main
 from balsa_tools.commands import COMPONENT_NAMES, STORE_PROGRAMS
 
 ROOT = Path(__file__).resolve().parents[2]

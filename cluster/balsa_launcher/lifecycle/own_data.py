@@ -7,17 +7,11 @@ it into an existing etcd.
 from __future__ import annotations
 
 import asyncio
-import http.client
-import tempfile
-from argparse import Namespace
 from collections.abc import AsyncIterator, Iterable, Mapping, Set
 from dataclasses import dataclass, field, replace
 from itertools import chain
-from pathlib import Path
 from typing import Any
 
-from balsa_base.program.process import FatalError
-from balsa_certs.errors import CertsError
 from balsa_launcher.cluster_spec import ETCD_PREFIX, ClusterSpec
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
@@ -27,7 +21,7 @@ from balsa_launcher.wording import counted, join_with_and, mib, some
 from balsa_store.auth.messages import AuthState
 from balsa_store.auth.ranges import Range, key_range, merge
 from balsa_store.auth.table import ROOT, AuthTable
-from balsa_store.backup import etcd_restore, snapshot_file
+from balsa_store.backup import etcd_restore
 from balsa_store.cli import snapshot_download
 from balsa_store.client import KeyValue, PermissionDenied, StoreClient, pages
 from balsa_store.lease.table import Lease, LeaseTable
@@ -203,26 +197,9 @@ async def _read_leases(client: StoreClient, ids: set[int]) -> list[Lease]:
 
 
 def _read_accounts(access: StoreAccess, home: Home) -> AuthState:
-    """Read the users and roles from a snapshot, because no other call returns the passwords' hashes."""
-    login = access.login()
-    args = Namespace(
-        endpoints=access.servers,
-        cacert=access.cafile or None,
-        cert=access.certfile or None,
-        key=access.keyfile or None,
-        insecure_skip_tls_verify=False,
-        insecure_transport=True,
-        user=login.user if login else "",
-        password=login.password if login else "",
-    )
     try:
-        # The file has no name, so a command that is killed leaves no Secrets behind.
-        with tempfile.TemporaryFile(dir=home.root) as file:
-            file.writelines(snapshot_download.download(args, TIMEOUT_S))
-            file.seek(0)
-            snapshot_file.check(path := Path(f"/dev/fd/{file.fileno()}"))
-            return snapshot_file.accounts(path)
-    except (snapshot_file.BadSnapshot, FatalError, CertsError, OSError, http.client.HTTPException) as error:
+        return snapshot_download.accounts(access.as_etcdctl(), TIMEOUT_S, home.root)
+    except snapshot_download.FAILURES as error:
         raise ClusterError(
             f"cannot take the snapshot that has the store's users and roles: {error}"
         ) from error

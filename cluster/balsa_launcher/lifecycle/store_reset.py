@@ -16,7 +16,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from balsa_base.program import durability
 from balsa_launcher import health, stop
 from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.errors import ClusterError
@@ -25,15 +24,17 @@ from balsa_launcher.home import Home
 from balsa_launcher.lifecycle import membership
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import spec_file
+from balsa_launcher.store_access import StoreAccess
 from balsa_launcher.supervisor import store_members
 from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
-from balsa_store.cli import snapshot_command
+from balsa_store.cli import snapshot_download
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
 from balsa_store.state.machine import StoreMachine
 
 # This exceeds the revisions that the lost members can have written unseen by the others.
 REVISION_BUMP = 1_000_000_000
+_RESCUE_TIMEOUT_S = 60.0
 _NEEDLESS = "--cluster-reset: the store has not lost its majority permanently; nothing was changed"
 
 
@@ -124,19 +125,18 @@ def rescue(home: Home, spec: ClusterSpec) -> None:
         raise ClusterError(
             f"a member's data is only in its memory, and cannot be saved; nothing was changed. {away}"
         )
-    pki = home.pki
-    tls = (f"--cacert={pki}/store-ca.crt", f"--cert={pki}/store-client.crt", f"--key={pki}/store-client.key")
     for name in wiped:
-        (home.stores / name).mkdir(
-            mode=0o700, parents=True, exist_ok=True
-        )  # for the member's temporary files
-        file, url = store_members.rescued(home, name), spec.store_members()[name]
-        if snapshot_command.main(["save", str(file), f"--endpoints={url}", *tls]):
+        # The member needs this directory for its temporary files.
+        (home.stores / name).mkdir(mode=0o700, parents=True, exist_ok=True)
+        access = replace(StoreAccess.of(home, spec).as_etcdctl(), endpoints=spec.store_members()[name])
+        try:
+            blobs = snapshot_download.download(access, _RESCUE_TIMEOUT_S)
+            snapshot_file.save(store_members.rescued(home, name), blobs, is_committed=True)
+        except snapshot_download.FAILURES as error:
             raise ClusterError(
-                f"the data of {name} is only in its memory, and cannot be saved; nothing was changed. To continue "
-                f"without that data, run `balsa kill {name}` first"
-            )
-        durability.sync_directory(home.stores)
+                f"the data of {name} is only in its memory, and cannot be saved ({error}); nothing was changed. To "
+                f"continue without that data, run `balsa kill {name}` first"
+            ) from error
 
 
 def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMachine:

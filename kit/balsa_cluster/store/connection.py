@@ -17,11 +17,11 @@ from balsa_cluster.store.client import Store
 from balsa_cluster.store.errors import StoreError, Unavailable
 from balsa_launcher.errors import ClusterError
 from balsa_store import client as library
-from balsa_store.client import etcdctl_flags, login
+from balsa_store.client import login
+from balsa_store.client.access import Access
 
 _File = str | os.PathLike[str] | None
 _Stack = TypeVar("_Stack", ExitStack, AsyncExitStack)
-_PREFIX = "ETCDCTL_"
 # These are the open blocks, each with the thread or task that has opened it. No collection of garbage ends one.
 _blocks: list[tuple[Connection, object, ExitStack]] = []
 _async_blocks: list[tuple[Connection, object, AsyncExitStack]] = []
@@ -44,7 +44,8 @@ def connect(
         raise TypeError(f"timeout_s must be a number of seconds, not {type(timeout_s).__name__}")
     urls = endpoints if endpoints is None or isinstance(endpoints, str) else ",".join(endpoints)
     given = {"ENDPOINTS": urls, "CACERT": cacert, "CERT": cert, "KEY": key, "USER": user}
-    return Connection({name: os.fspath(each) for name, each in given.items() if each is not None}, timeout_s)
+    variables = {f"ETCDCTL_{name}": os.fspath(value) for name, value in given.items() if value is not None}
+    return Connection(variables, timeout_s)
 
 
 class Connection:
@@ -82,8 +83,10 @@ class Connection:
 
     @asynccontextmanager
     async def _open_store(self) -> AsyncIterator[Store]:
-        settings = self._given if "ENDPOINTS" in self._given else await asyncio.to_thread(_found, self._given)
-        make = partial(_client, settings, self._timeout_s)
+        variables = self._given
+        if "ETCDCTL_ENDPOINTS" not in variables:
+            variables = await asyncio.to_thread(_choose_store, variables)
+        make = partial(_client, Access.from_variables(variables), self._timeout_s)
         store = Store(make(), make)
         try:
             yield store
@@ -91,48 +94,38 @@ class Connection:
             await store._link.close()
 
 
-def _found(given: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings of the store that `balsa store` would use with these settings. Raises Unavailable."""
+def _choose_store(given: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of the store that `balsa store` would use with these ones. Raises Unavailable."""
     from balsa_tools.choice import stores  # here, because a program that names its endpoints needs none of it
 
     try:
-        choice = stores.find({_PREFIX + name: value for name, value in given.items()})
+        return stores.find(given).variables
     except ClusterError as error:
         raise Unavailable(f"no endpoints are given, and {error}") from error
-    return _settings_from_variables(choice.variables)
 
 
-def _settings_from_variables(variables: Mapping[str, str]) -> dict[str, str]:
-    return {
-        name.removeprefix(_PREFIX): value for name, value in variables.items() if name.startswith(_PREFIX)
-    }
-
-
-def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClient:
-    """Build the internal store client from etcdctl-style settings. Raises StoreError if they cannot work."""
-    is_tls = bool(settings.keys() & {"CACERT", "CERT"})
-    given = filter(None, map(str.strip, settings["ENDPOINTS"].split(",")))
-    urls = [etcdctl_flags.url(each, is_tls) for each in given]
-    user, _, password = settings.get("USER", "").partition(":")
-    account = login.Login(user, password or settings.get("PASSWORD", "")) if user else None
+def _client(access: Access, timeout_s: float) -> library.StoreClient:
+    """Build the internal store client. Raises StoreError if the settings cannot work."""
+    user, _, password = access.user.partition(":")  # A library never prompts for a password.
+    account = login.Login(user, password or access.password) if user else None
     try:
-        context = _build_tls_context(settings) if any(each.startswith("https:") for each in urls) else None
-        return library.StoreClient(urls, context, timeout_s, login=account, named_writes=True)
+        context = _build_tls_context(access) if any(url.startswith("https:") for url in access.urls) else None
+        return library.StoreClient(access.urls, context, timeout_s, login=account, named_writes=True)
     except OSError as error:
-        files = ", ".join(settings[each] for each in ("CACERT", "CERT", "KEY") if each in settings)
+        files = ", ".join(filter(None, (access.cacert, access.cert, access.key)))
         raise StoreError(f"cannot load the certificates ({files}): {error}") from error
     except ValueError as error:
         raise StoreError(str(error)) from error
 
 
-def _build_tls_context(settings: Mapping[str, str]) -> ssl.SSLContext:
+def _build_tls_context(access: Access) -> ssl.SSLContext:
     context = _RenewingContext(ssl.PROTOCOL_TLS_CLIENT)
-    if "CACERT" in settings:
-        context.load_verify_locations(settings["CACERT"])
+    if access.cacert:
+        context.load_verify_locations(access.cacert)
     else:
         context.load_default_certs()
-    if "CERT" in settings:
-        context.present(settings["CERT"], settings.get("KEY"))
+    if access.cert:
+        context.present(access.cert, access.key)
     return context
 
 

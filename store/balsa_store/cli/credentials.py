@@ -1,4 +1,7 @@
-"""The endpoints and certificates that the store's commands use, from etcdctl's flags and variables."""
+"""How `balsa store status` and `balsa store snapshot save` reach their store: by flags, and else by variables.
+
+The `balsa` command has chosen the store before, and has set etcdctl's variables for it.
+"""
 
 from __future__ import annotations
 
@@ -7,51 +10,40 @@ import os
 import ssl
 
 from balsa_base.program.process import FatalError
-from balsa_certs.tls import client_context, client_context_of, load_chain
 from balsa_store.client import etcdctl_flags
-from balsa_store.member.flags import split
+from balsa_store.client.access import Access
+
+_USER = "ETCDCTL_USER"
 
 
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    env = os.environ.get
-    parser.add_argument(
-        *("--endpoints", "--endpoint"),
-        default=env("ETCDCTL_ENDPOINTS", "https://127.0.0.1:2379"),
-        metavar="URL,…",
-        help="client URLs of the members (variable: ETCDCTL_ENDPOINTS)",
+def add_flags(parser: argparse.ArgumentParser, timeout_s: float) -> None:
+    group = parser.add_argument_group(
+        "connection", "A flag takes precedence over its variable, such as ETCDCTL_CERT."
     )
-    parser.add_argument(
-        "--cacert",
-        default=env("ETCDCTL_CACERT"),
-        help="CA of the members' certificates (variable: ETCDCTL_CACERT)",
-    )
-    parser.add_argument(
-        "--cert", default=env("ETCDCTL_CERT"), help="client certificate (variable: ETCDCTL_CERT)"
-    )
-    parser.add_argument(
-        "--key",
-        default=env("ETCDCTL_KEY"),
-        help="private key of the client certificate (variable: ETCDCTL_KEY)",
+    etcdctl_flags.add(group, timeout_s)
+    group.add_argument(
+        "--endpoint", dest="endpoints", action="append", metavar="URL", help="the same as --endpoints"
     )
 
 
-def endpoints(args: argparse.Namespace) -> list[str]:
-    """Return the URLs of the members, each with a scheme and a host."""
-    is_tls = bool(args.cacert or args.cert or args.insecure_skip_tls_verify or not args.insecure_transport)
-    return [etcdctl_flags.url(each, is_tls) for each in split(args.endpoints)]
+def access(args: argparse.Namespace) -> Access:
+    """Return the access without the `exported_user`, who logs in only after a refusal. Raises FatalError."""
+    variables = {"ETCDCTL_ENDPOINTS": "https://127.0.0.1:2379", **os.environ, _USER: ""}
+    chosen = etcdctl_flags.access(args, variables | etcdctl_flags.as_variables(args))
+    # An empty flag often comes from an unset shell variable, and must not select another store.
+    if not chosen.urls or (args.endpoints and not any(args.endpoints)):
+        raise FatalError("--endpoints names no member")
+    return chosen
 
 
-def context(args: argparse.Namespace) -> ssl.SSLContext:
-    """Build a client's TLS context from the flags. Raises FatalError, CertsError."""
-    if args.insecure_skip_tls_verify:
-        unverified = client_context_of()
-        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
-        if args.cert:
-            load_chain(unverified, args.cert, args.key or args.cert)
-        return unverified
-    if not args.cacert:
+def exported_user() -> str:
+    return os.environ.get(_USER, "")
+
+
+def context(access: Access) -> ssl.SSLContext:
+    """Build a TLS context that never relies on the system's CAs. Raises FatalError, CertsError."""
+    if not (access.cacert or access.insecure_skip_tls_verify):
         raise FatalError(
-            "--cacert is required, because members accept only TLS connections with certificates "
-            "on both sides"
+            "--cacert is required, because members accept only TLS connections with certificates on both sides"
         )
-    return client_context(args.cacert, args.cert, args.key)
+    return access.context()

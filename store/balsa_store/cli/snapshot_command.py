@@ -15,9 +15,7 @@ from pathlib import Path
 
 from balsa_base.program.flags import RedactingParser
 from balsa_base.program.process import FatalError
-from balsa_certs.errors import CertsError
 from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
-from balsa_store.backup.snapshot_file import BadSnapshot
 from balsa_store.cli import credentials, snapshot_download
 from balsa_store.client import etcdctl_flags
 from balsa_store.member import flags
@@ -44,15 +42,7 @@ def main(argv: list[str]) -> int:
             file=sys.stderr,
         )
         return 1
-    except (
-        BadSnapshot,
-        Damaged,
-        StorageError,
-        FatalError,
-        CertsError,
-        OSError,
-        http.client.HTTPException,
-    ) as error:
+    except (*snapshot_download.FAILURES, Damaged, StorageError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
     return 0
@@ -63,12 +53,7 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(required=True)
     save = commands.add_parser("save", help="save the state of a member to a file")
     save.add_argument("file", type=Path, help="path of the snapshot")
-    credentials.add_flags(save)
-    etcdctl_flags.add(save, TIMEOUT_S)
-    save.add_argument(
-        "--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user (variable: ETCDCTL_USER)"
-    )
-    save.add_argument("--password", default="", help="password of that user (variable: ETCDCTL_PASSWORD)")
+    credentials.add_flags(save, TIMEOUT_S)
     save.add_argument(
         "--data-dir",
         type=Path,
@@ -140,7 +125,8 @@ def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
 
 
 def _download(args: argparse.Namespace) -> Iterator[bytes]:
-    return snapshot_download.download(args, max(args.command_timeout, args.dial_timeout))
+    timeout_s = etcdctl_flags.timeout_s(args)
+    return snapshot_download.download(credentials.access(args), timeout_s, credentials.exported_user())
 
 
 def _status(args: argparse.Namespace) -> None:

@@ -1,16 +1,17 @@
-"""Fetches the snapshot of a running member for `balsa store snapshot save`."""
+"""Fetches the snapshot of a running member."""
 
 from __future__ import annotations
 
-import argparse
 import asyncio
-import os
 import sys
+import tempfile
 from binascii import a2b_base64
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from pathlib import Path
 from urllib.parse import SplitResult, urlsplit
 
 import orjson
@@ -19,26 +20,30 @@ from balsa_base.program.overload import stretched
 from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
 from balsa_store import certificate_login
+from balsa_store.auth.messages import AuthState
+from balsa_store.backup import snapshot_file
+from balsa_store.backup.snapshot_file import BadSnapshot
 from balsa_store.cli import credentials
 from balsa_store.client import StatusResponse, StoreClient, login
+from balsa_store.client.access import Access
 from balsa_store.client.errors import OutcomeUnknown, StoreError, Unavailable
 from balsa_store.client.refusals import error_of
 from balsa_store.mvcc.errors import Code
 
+FAILURES = (BadSnapshot, FatalError, CertsError, OSError, HTTPException)
 _Connect = Callable[[], HTTPConnection]
 _STATUS_TIMEOUT_S = 2.0
 
 
-def download(args: argparse.Namespace, timeout_s: float) -> Iterator[bytes]:
-    """Yield the pieces of a snapshot from the most up-to-date member that answers. Raises FatalError, CertsError,
-    OSError, HTTPException."""
-    if not (endpoints := credentials.endpoints(args)):
-        raise FatalError("--endpoints names no member")
-    statuses = asyncio.run(_statuses(args, endpoints)) if len(endpoints) > 1 else {}
+def download(access: Access, timeout_s: float, spare_user: str = "") -> Iterator[bytes]:
+    """Yield the pieces of a snapshot from the most up-to-date member that answers. The `spare_user` logs in only
+    after a refusal, so that it cannot break a backup that needs no password. Raises `FAILURES`."""
+    endpoints = access.urls
+    statuses = asyncio.run(_statuses(access)) if len(endpoints) > 1 else {}
     failures = []
     for endpoint in _best_first(endpoints, statuses):
         try:
-            pieces = _as_user(_connector(args, urlsplit(endpoint), timeout_s), args)
+            pieces = _as_user(_connector(access, urlsplit(endpoint), timeout_s), access, spare_user)
             first = next(pieces, b"")
         except (OSError, HTTPException) as error:
             failures.append(f"{endpoint}: {getattr(error, 'strerror', None) or error}")
@@ -61,19 +66,31 @@ def download(args: argparse.Namespace, timeout_s: float) -> Iterator[bytes]:
     raise FatalError("; ".join(failures))
 
 
-async def _statuses(args: argparse.Namespace, endpoints: list[str]) -> dict[str, StatusResponse]:
+def accounts(access: Access, timeout_s: float, directory: Path) -> AuthState:
+    """Read the users and roles from a snapshot, because no other call returns the passwords' hashes. The snapshot
+    takes up space in `directory` meanwhile. Raises `FAILURES`."""
+    # The file has no name, so a command that is killed leaves no Secrets behind.
+    with tempfile.TemporaryFile(dir=directory) as file:
+        file.writelines(download(access, timeout_s))
+        file.seek(0)
+        path = Path(f"/dev/fd/{file.fileno()}")
+        snapshot_file.check(path)
+        return snapshot_file.accounts(path)
+
+
+async def _statuses(access: Access) -> dict[str, StatusResponse]:
     """Ask all members at once, so that a paused member does not delay the backup for the whole timeout."""
 
     async def status(url: str) -> StatusResponse | None:
         # The download reports any problem with this member or with the flags.
         with suppress(StoreError, ValueError, FatalError, CertsError):
-            tls = credentials.context(args) if url.startswith("https:") else None
+            tls = credentials.context(access) if url.startswith("https:") else None
             async with StoreClient([url], tls) as client:
                 return await client.status(url, stretched(_STATUS_TIMEOUT_S))
         return None
 
-    answers = await asyncio.gather(*map(status, endpoints))
-    return {url: answer for url, answer in zip(endpoints, answers, strict=True) if answer}
+    answers = await asyncio.gather(*map(status, access.urls))
+    return {url: answer for url, answer in zip(access.urls, answers, strict=True) if answer}
 
 
 def _best_first(endpoints: list[str], statuses: dict[str, StatusResponse]) -> list[str]:
@@ -92,32 +109,29 @@ def _best_first(endpoints: list[str], statuses: dict[str, StatusResponse]) -> li
     return [*answering, *(url for url in endpoints if url not in statuses)]
 
 
-def _connector(args: argparse.Namespace, url: SplitResult, timeout_s: float) -> _Connect:
+def _connector(access: Access, url: SplitResult, timeout_s: float) -> _Connect:
     if url.scheme == "http":
         return partial(HTTPConnection, url.hostname or "", url.port, timeout=timeout_s)
-    tls = credentials.context(args)
+    tls = credentials.context(access)
     return partial(HTTPSConnection, url.hostname or "", url.port, context=tls, timeout=timeout_s)
 
 
-def _as_user(connect: _Connect, args: argparse.Namespace) -> Iterator[bytes]:
-    """Use ETCDCTL_USER only after a refusal, so that it cannot break a backup that needs no password."""
-    password = args.password or os.environ.get("ETCDCTL_PASSWORD", "")
-    pieces = _pieces(connect, args.user, password)
+def _as_user(connect: _Connect, access: Access, spare_user: str) -> Iterator[bytes]:
+    pieces = _pieces(connect, access)
     try:
         yield next(pieces, b"")
     except StoreError as error:
         is_refused = error.code in (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNKNOWN)
-        if args.user or not is_refused or not (user := os.environ.get("ETCDCTL_USER")):
+        if access.user or not is_refused or not spare_user:
             raise
-        pieces = _pieces(connect, user, password)
+        pieces = _pieces(connect, replace(access, user=spare_user))
     yield from pieces
 
 
-def _pieces(connect: _Connect, user: str, password: str) -> Iterator[bytes]:
+def _pieces(connect: _Connect, access: Access) -> Iterator[bytes]:
     with closing(connect()) as connection:
-        headers = (
-            _log_in(connection, login.Login.from_flags(user, password)) if user else certificate_login.HEADERS
-        )
+        given = access.login()
+        headers = _log_in(connection, given) if given else certificate_login.HEADERS
         connection.request("POST", "/v3/maintenance/snapshot", headers=headers)
         with connection.getresponse() as response:
             if response.status != 200:

@@ -1,7 +1,7 @@
 """Asynchronous client of an etcd v3 store. The public surface is what is named here.
 
 the API    client (`StoreClient`), types, errors, watch, lease (keep-alive), lock_queue, pages, login, prefix,
-           public_status, auth (users and roles), etcdctl_flags
+           public_status, auth (users and roles), access (address and credentials), etcdctl_flags
 retries    failover, endpoints, outage, session (writes that are applied once), fence (safe retries on etcd)
 transport  transport; codec and refusals for etcd's JSON gateway; channel, channel_codec and channel_frames for
            Balsa's own binary protocol

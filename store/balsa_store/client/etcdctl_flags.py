@@ -1,17 +1,30 @@
-"""The parts of etcdctl's connection flags that all of the store's commands share."""
+"""etcdctl's connection flags, which all of the store's commands share."""
 
 from __future__ import annotations
 
-from argparse import ArgumentTypeError, BooleanOptionalAction, _ActionsContainer
+from argparse import ArgumentTypeError, BooleanOptionalAction, Namespace, _ActionsContainer
+from collections.abc import Mapping
 
 from balsa_base.program.flags import parse_duration
+from balsa_store.client.access import Access
 
 _NO_EFFECT = "ignored; accepted for compatibility with etcdctl"
 
 
 def add(parser: _ActionsContainer, command_timeout_s: float) -> None:
-    """Add etcdctl's flags for timeouts and transport security, and those that only tune its gRPC client."""
+    """Add etcdctl's flags for the address, credentials and timeouts, and those that only tune its gRPC client."""
     add = parser.add_argument
+    add(
+        "--endpoints",
+        action="append",
+        metavar="URL,...",
+        help="use this store or etcd, not the current cluster's",
+    )
+    add("--cacert", default="", metavar="FILE", help="verify the servers with this certificate authority")
+    add("--cert", default="", metavar="FILE", help="present this client certificate")
+    add("--key", dest="key_file", default="", metavar="FILE", help="the private key of --cert")
+    add("--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user")
+    add("--password", default="", help="the password of --user")
     add("--insecure-skip-tls-verify", action="store_true", help="do not verify the servers' certificates")
     add(
         "--insecure-transport",
@@ -41,11 +54,24 @@ def add(parser: _ActionsContainer, command_timeout_s: float) -> None:
         add(name, action="store_true", help=_NO_EFFECT)
 
 
-def url(endpoint: str, is_tls: bool) -> str:
-    """Complete an endpoint as etcdctl does. For example, `:2379` becomes `http://127.0.0.1:2379`."""
-    scheme, _, address = endpoint.strip().rpartition("://")
-    host = "127.0.0.1" if address.startswith(":") else ""
-    return f"{scheme or ('https' if is_tls else 'http')}://{host}{address}".rstrip("/")
+def as_variables(args: Namespace) -> dict[str, str]:
+    """Return the address and the credentials among the flags, under the names of etcdctl's variables."""
+    given = {"ENDPOINTS": ",".join(args.endpoints or ()), "CACERT": args.cacert, "CERT": args.cert}
+    given |= {"KEY": args.key_file, "USER": args.user, "PASSWORD": args.password}
+    return {f"ETCDCTL_{name}": value for name, value in given.items() if value}
+
+
+def access(args: Namespace, variables: Mapping[str, str]) -> Access:
+    """Return the access that these variables describe, with the flags for transport security."""
+    return Access.from_variables(
+        variables,
+        insecure_skip_tls_verify=args.insecure_skip_tls_verify,
+        insecure_transport=args.insecure_transport,
+    )
+
+
+def timeout_s(args: Namespace) -> float:
+    return float(max(args.command_timeout, args.dial_timeout))
 
 
 def _timeout_s(text: str) -> float:

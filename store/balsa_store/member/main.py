@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import importlib
 import os
 import signal
 import socket
@@ -64,21 +63,12 @@ from balsa_store.state.machine import StoreMachine
 STOP_GRACE_S = 2.0
 BACKLOG = 1024
 HANDSHAKE_TIMEOUT_S = 10.0
-COMMANDS = {
-    "certs": "balsa_store.cli.certs_command",
-    "snapshot": "balsa_store.cli.snapshot_command",
-    "status": "balsa_store.cli.status_command",
-    "verify": "balsa_store.cli.verify_command",
-}
 
 log = logs.get("store")
 parser = flags.parser
 
 
 def main(argv: list[str]) -> int:
-    if argv and argv[0] in COMMANDS:
-        command = importlib.import_module(COMMANDS[argv[0]])  # imported here, since no member needs it
-        return int(command.main(argv[1:]))
     if argv[:1] == ["serve"]:
         argv = argv[1:]
     # A cluster's members do not follow the shell that started it.

@@ -1,6 +1,5 @@
 """What the service checks before it proposes a change of users, and what it tells whom."""
 
-import argparse
 import asyncio
 import ssl
 from base64 import b64encode
@@ -13,6 +12,7 @@ from balsa_store.auth import messages as m
 from balsa_store.auth.passwords import hash_password
 from balsa_store.auth.tokens import digest
 from balsa_store.cli import credentials
+from balsa_store.client.access import Access
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.raft.interface import ReadTimeout
@@ -94,12 +94,8 @@ def test_a_token_ends_with_its_user_its_password_or_authentication(command):
 
 def test_a_command_trusts_only_the_authority_that_it_is_given(tls):
     with pytest.raises(FatalError, match="--cacert is required"):
-        credentials.context(
-            argparse.Namespace(cacert=None, cert=None, key=None, insecure_skip_tls_verify=False)
-        )
-    context = credentials.context(
-        argparse.Namespace(cacert=tls.ca, cert=None, key=None, insecure_skip_tls_verify=False)
-    )
+        credentials.context(Access("member"))
+    context = credentials.context(Access("member", cacert=tls.ca))
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     assert len(context.get_ca_certs()) == 1
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from balsa_store.cli import main
 from balsa_store.client import Compacted, LeaseNotFound, StoreClient
-from balsa_store.member import main
 from tests.store.api.grpc.etcdctl import Etcdctl
 
 from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, needs_etcd, real_etcd, wait_ready

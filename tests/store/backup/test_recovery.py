@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from balsa_store.backup import recovery
+from balsa_store.cli import main
 from balsa_store.client import StoreClient
-from balsa_store.member import main
 from balsa_store.raft.errors import Diverged, EntriesLost
 from balsa_store.service.proposer import STATUS_AGE_S
 from tests.store.members import Cluster, ready, running_cluster

@@ -1,19 +1,41 @@
 """The endpoints and the TLS context that the store's commands derive from etcdctl's flags."""
 
 import ssl
-from argparse import Namespace
+from argparse import ArgumentParser
 
 import pytest
 
+from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
 from balsa_store.cli import credentials
+from balsa_store.client.access import Access
 
 
-def arguments(**flags) -> Namespace:
-    transport = {"insecure_skip_tls_verify": False, "insecure_transport": True}
-    return Namespace(
-        **{"endpoints": "member:2379", "cacert": None, "cert": None, "key": None} | transport | flags
-    )
+def arguments(**flags) -> Access:
+    return Access("member:2379", **flags)
+
+
+def parsed(*words: str) -> Access:
+    credentials.add_flags(parser := ArgumentParser(), 1)
+    return credentials.access(parser.parse_args(words))
+
+
+@pytest.mark.parametrize("endpoints", ["", " , "])
+def test_an_empty_list_of_endpoints_is_refused(monkeypatch, endpoints):
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "another:2379")
+    with pytest.raises(FatalError, match="--endpoints names no member"):
+        parsed("--endpoints", endpoints)
+
+
+def test_flags_take_precedence_over_variables_and_an_exported_user_is_left_out(monkeypatch):
+    for name in ("ENDPOINTS", "CACERT", "CERT", "KEY", "USER", "PASSWORD"):
+        monkeypatch.setenv(f"ETCDCTL_{name}", name)
+    access = parsed("--endpoints=a", "--endpoint=b", "--cert=mine")
+    assert access == Access("a,b", "CACERT", "mine", "KEY", "", "PASSWORD")
+
+
+def test_an_access_shows_no_password():
+    assert "secret" not in repr(Access("member", user="root:secret", password="secret"))
 
 
 @pytest.mark.parametrize(
@@ -27,7 +49,7 @@ def arguments(**flags) -> Namespace:
     ],
 )
 def test_any_tls_flag_turns_on_tls_for_an_endpoint_without_a_scheme(flags, scheme):
-    assert credentials.endpoints(arguments(**flags)) == [f"{scheme}://member:2379"]
+    assert arguments(**flags).urls == [f"{scheme}://member:2379"]
 
 
 def test_skipping_verification_needs_no_ca_and_no_client_certificate():

@@ -13,10 +13,9 @@ import orjson
 import pytest
 
 from balsa_store.backup import etcd_restore, new_members
-from balsa_store.cli import snapshot_command
+from balsa_store.cli import main, snapshot_command
 from balsa_store.client.errors import Compacted
 from balsa_store.client.watch import Watch
-from balsa_store.member import main
 from balsa_store.raft.membership import Membership
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-from argparse import Namespace
 from contextlib import asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
@@ -13,6 +12,7 @@ import pytest
 
 from balsa_base.program.process import FatalError
 from balsa_store.cli import credentials, snapshot_download
+from balsa_store.client.access import Access
 from balsa_store.client.errors import Unavailable
 
 PIECE = b'{"result": {"blob": "YQ=="}}\n'
@@ -43,11 +43,10 @@ class Gateway:
     def close(self) -> None:
         pass
 
-    def download(self, *responses: tuple[int, bytes] | OSError, **flags) -> bytes:
+    def download(self, *responses: tuple[int, bytes] | OSError, spare_user="", **flags) -> bytes:
         self.responses = list(responses)
-        defaults = {"endpoints": "member:2379", "cacert": None, "cert": None, "user": "", "password": ""}
-        defaults |= {"insecure_skip_tls_verify": False, "insecure_transport": True}
-        return b"".join(snapshot_download.download(Namespace(**defaults | flags), 1))
+        access = Access(**{"endpoints": "member:2379"} | flags)
+        return b"".join(snapshot_download.download(access, 1, spare_user))
 
 
 @pytest.fixture
@@ -56,14 +55,7 @@ def gateway(monkeypatch) -> Gateway:
     monkeypatch.setattr(snapshot_download, "HTTPConnection", partial(made.connect, "http"))
     monkeypatch.setattr(snapshot_download, "HTTPSConnection", partial(made.connect, "https"))
     monkeypatch.setattr(credentials, "context", lambda _: None)
-    monkeypatch.delenv("ETCDCTL_USER", raising=False)
-    monkeypatch.delenv("ETCDCTL_PASSWORD", raising=False)
     return made
-
-
-def test_an_empty_list_of_endpoints_is_refused(gateway) -> None:
-    with pytest.raises(FatalError, match="--endpoints names no member"):
-        gateway.download(endpoints="")
 
 
 @pytest.mark.parametrize(
@@ -74,9 +66,8 @@ def test_a_certificate_flag_turns_on_tls_for_an_endpoint_without_a_scheme(gatewa
     assert gateway.requests == [(scheme, "/v3/maintenance/snapshot", None)]
 
 
-def test_the_password_can_come_from_a_variable(gateway, monkeypatch) -> None:
-    monkeypatch.setenv("ETCDCTL_PASSWORD", "secret")
-    assert gateway.download((200, b'{"token": "t"}'), (200, PIECE), user="root") == b"a"
+def test_a_user_logs_in_first(gateway) -> None:
+    assert gateway.download((200, b'{"token": "t"}'), (200, PIECE), user="root", password="secret") == b"a"
     assert gateway.requests[0][2] == {"name": "root", "password": "secret"}
 
 
@@ -90,12 +81,9 @@ def test_the_password_can_come_from_a_variable(gateway, monkeypatch) -> None:
     ],
     ids=["no user to try", "a login would not help", "an error in plain text", "an error in the stream"],
 )
-def test_a_failure_is_reported_without_a_second_request(
-    gateway, monkeypatch, variable, response, error
-) -> None:
-    monkeypatch.setenv("ETCDCTL_USER", variable)
+def test_a_failure_is_reported_without_a_second_request(gateway, variable, response, error) -> None:
     with pytest.raises(FatalError, match=f"member:2379: .*{error}"):
-        gateway.download(response)
+        gateway.download(response, spare_user=variable)
     assert len(gateway.requests) == 1
 
 

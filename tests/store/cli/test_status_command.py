@@ -11,10 +11,9 @@ from pathlib import Path
 import orjson
 import pytest
 
-from balsa_store.cli import status_command
-from balsa_store.cli.status_command import size
+from balsa_store.cli import main, status_command
+from balsa_store.cli.status_table import size
 from balsa_store.client import MemberInfo, StoreClient, Unavailable
-from balsa_store.member import main
 from tests.store.api.grpc.etcdctl import Etcdctl
 from tests.store.in_memory import MemoryStore, status
 from tests.store.members import running_cluster
@@ -84,7 +83,7 @@ def test_without_credentials(capsys: pytest.CaptureFixture[str]) -> None:
             (999_000, "999 kB"),
             (2_147_483_648, "2.1 GB"),
         ),
-        *((5 * 10**12, "5.0 TB"), (5 * 10**15, "5000 TB")),
+        *((5 * 10**12, "5.0 TB"), (5 * 10**15, "5.0 PB")),
     ],
 )
 def test_sizes(size_bytes: int, text: str) -> None:

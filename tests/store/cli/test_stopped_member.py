@@ -11,8 +11,9 @@ import pytest
 
 from balsa_base.program.process import FatalError
 from balsa_store.backup import recovery, snapshot_file
+from balsa_store.cli import main
 from balsa_store.client import PermissionDenied, StoreClient
-from balsa_store.member import flags, main, new_cluster, rejoin
+from balsa_store.member import flags, new_cluster, rejoin
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.raft.config import Join, RaftConfig
 from balsa_store.raft.errors import Corrupted, NewerFormat

@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from balsa_store.backup import snapshot_file
+from balsa_store.cli import main
 from balsa_store.client import StoreClient
-from balsa_store.member import main
 from balsa_store.raft.storage.directory import is_newly_restored
 from balsa_store.raft.storage.disk import OsDisk
 from tests.store.members import client_context_of, running_cluster

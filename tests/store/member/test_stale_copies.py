@@ -10,8 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
-from balsa_store.cli import snapshot_command
-from balsa_store.member import main, new_cluster
+from balsa_store.cli import main, snapshot_command
+from balsa_store.member import new_cluster
 from balsa_store.mvcc.messages import RangeRequest
 from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Change, Membership, Operation

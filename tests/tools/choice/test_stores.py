@@ -50,10 +50,10 @@ def test_a_command_refuses_two_stores_and_names_both(sim, members, line, variabl
 
 
 def test_the_python_client_follows_the_same_rule(members):
-    assert connection._found({})["ENDPOINTS"] == ",".join(members)
+    assert connection._choose_store({})["ETCDCTL_ENDPOINTS"] == ",".join(members)
     os.environ["ETCDCTL_ENDPOINTS"] = OTHER
     with pytest.raises(Unavailable, match=f"names the store at {OTHER}"):
-        connection._found({})
+        connection._choose_store({})
 
 
 def test_a_flag_wins(members):

@@ -3,6 +3,7 @@ has the states that need a real store."""
 
 import json
 import shutil
+from unittest.mock import Mock
 
 import pytest
 
@@ -169,7 +170,7 @@ def test_a_reset_ends_no_member_whose_data_it_has_not_saved(store, monkeypatch):
     assert "has not lost its majority" in store.balsa("up --cluster-reset")
     shutil.rmtree(store.home.stores)
     assert "first saves the data in the memory of store-1 and store-2 and store-3" in store.balsa("status")
-    monkeypatch.setattr("balsa_store.cli.snapshot_command.main", lambda _: 1)
+    monkeypatch.setattr("balsa_store.cli.snapshot_download.download", Mock(side_effect=OSError("reset")))
     assert "the data of store-1 is only in its memory" in store.balsa("up --cluster-reset")
     store.balsa("pause store-2")
     assert commands_in(store.balsa("up --cluster-reset")) == ["resume store"]
@@ -180,7 +181,7 @@ def test_a_reset_needs_an_answer_only_from_members_that_run_without_their_files(
     store.session("pause store-1", "kill store-2 --for 5m")
     for name in ("store-2", "store-3"):
         shutil.rmtree(store.home.stores / name)
-    monkeypatch.setattr("balsa_store.cli.snapshot_command.main", lambda _: 1)
+    monkeypatch.setattr("balsa_store.cli.snapshot_download.download", Mock(side_effect=OSError("reset")))
     assert "the data of store-3 is only in its memory" in store.balsa("up --cluster-reset")
 
 
@@ -192,7 +193,9 @@ def test_a_reset_makes_no_cluster(sim):
 def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch):
     saved = []
     shutil.rmtree(store.home.stores / "store-2")
-    monkeypatch.setattr("balsa_store.cli.snapshot_command.main", lambda words: saved.append(words[1]))
+    monkeypatch.setattr(
+        "balsa_store.backup.snapshot_file.save", lambda path, *_, **__: saved.append(str(path))
+    )
     assert "stopped the cluster" in store.balsa("down")
     assert saved == [str(store.home.stores / "store-2.rescued")]
 
@@ -201,6 +204,6 @@ def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch)
 def test_down_stops_an_unsaved_member_only_if_the_others_have_its_data(store, monkeypatch, lost, is_stopped):
     for name in lost:
         shutil.rmtree(store.home.stores / name)
-    monkeypatch.setattr("balsa_store.cli.snapshot_command.main", lambda _: 1)
+    monkeypatch.setattr("balsa_store.cli.snapshot_download.download", Mock(side_effect=OSError("reset")))
     assert ("cannot be saved" in store.balsa("down")) != is_stopped
     assert store.home.is_running() != is_stopped

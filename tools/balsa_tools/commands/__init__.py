@@ -33,7 +33,7 @@ COMPONENT_NAMES = (
     *("cloud-controller-manager", "ingress-controller", "registry", "machine-agent"),
 )
 # These commands of `balsa store` are programs of the package `store`, which parse their own flags. They
-# repeat the keys of `balsa_store.member.main.COMMANDS`, because that import would slow down every other store
+# repeat the keys of `balsa_store.cli.main.COMMANDS`, because that import would slow down every other store
 # command.
 STORE_PROGRAMS = {
     "status": "show the members and their roles in one table",

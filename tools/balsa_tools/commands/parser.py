@@ -43,9 +43,12 @@ def run(words: list[str]) -> int:
     words = suggestions.with_store_action_first(words)
     if words and _is_component(*words[:2]):
         from balsa_launcher.components import load
+        from balsa_store.cli import main as store_cli
         from balsa_tools.commands import env
 
         env.lead_to_own_store(words)
+        if words[0] == "store" and words[1:] and words[1] in store_cli.COMMANDS:
+            return store_cli.main(words[1:])
         return load(words[0])(words[1:])
     args = _parse(words)
     if _BY_NAME[args.command_name].is_global:

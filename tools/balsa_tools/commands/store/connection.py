@@ -7,7 +7,6 @@ from argparse import Namespace
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from balsa_certs import tls
 from balsa_certs.errors import CertsError
 from balsa_launcher import health
 from balsa_launcher.cluster_spec import ClusterSpec
@@ -18,15 +17,6 @@ from balsa_store.client import StoreClient, etcdctl_flags
 from balsa_store.client.login import Login
 from balsa_tools.choice import stores
 from balsa_tools.commands import selection
-from balsa_tools.store_variables import ENDPOINTS
-
-_FLAGS = {
-    "ETCDCTL_CACERT": "cacert",
-    "ETCDCTL_CERT": "cert",
-    "ETCDCTL_KEY": "key_file",
-    "ETCDCTL_USER": "user",
-    "ETCDCTL_PASSWORD": "password",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,27 +48,31 @@ class Target:
 
 def find(args: Namespace) -> Target:
     """Choose the store by the command's flags. Raises ClusterError."""
-    given = {name: getattr(args, flag) for name, flag in _FLAGS.items()} | {
-        ENDPOINTS: ",".join(args.endpoints or ())
-    }
-    flags = {name: value for name, value in given.items() if value}
     try:
-        variables, cluster = stores.find(flags, is_named=bool(selection.typed_name))
+        variables, cluster = stores.find(
+            etcdctl_flags.as_variables(args), is_named=bool(selection.typed_name)
+        )
     except NotRunning as error:
         raise NotRunning(f"{error}. To reach another store, pass --endpoints") from error
-    cacert, cert, key, user, password = (variables.get(name, "") for name in _FLAGS)
-    is_tls = bool(cacert or cert or args.insecure_skip_tls_verify or not args.insecure_transport)
-    spellings = {etcdctl_flags.url(word, is_tls): word.strip() for word in variables[ENDPOINTS].split(",")}
+    access = etcdctl_flags.access(args, variables)
     if cluster:
         _check_cluster(*cluster, args.member)
+    if access.key and not access.cert:
+        raise ClusterError("--key needs --cert")
     try:
-        context = _context(cacert, cert, key, args.insecure_skip_tls_verify)
+        target = Target(
+            access.urls,
+            access.context(),
+            access.login(),
+            etcdctl_flags.timeout_s(args),
+            spellings=access.spellings,
+        )
     except CertsError as error:
         if cluster:  # The caller knows how to create a cluster's certificates again.
             raise
         raise ClusterError(str(error)) from error
-    timeout_s = float(max(args.command_timeout, args.dial_timeout))
-    target = Target(list(spellings), context, _login(user, password), timeout_s, spellings=spellings)
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
     if cluster is None:
         return target
     home, spec = cluster
@@ -95,21 +89,3 @@ def _check_cluster(home: Home, spec: ClusterSpec, member: str) -> None:
         health.require(home, api=False)
     if member and spec.etcd_servers:
         raise ClusterError(f"--member: {NO_OWN_STORE}")
-
-
-def _context(cacert: str, cert: str, key: str, is_insecure: bool) -> ssl.SSLContext:
-    if key and not cert:
-        raise ClusterError("--key needs --cert")
-    context = tls.client_context(cacert) if cacert else tls.client_context_of()
-    if cert:
-        tls.load_chain(context, cert, key or cert)
-    if is_insecure:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
-
-
-def _login(user: str, password: str) -> Login | None:
-    try:
-        return Login.from_flags(user, password) if user else None
-    except ValueError as error:
-        raise ClusterError(str(error)) from error

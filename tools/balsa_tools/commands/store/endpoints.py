@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from balsa_launcher.errors import ClusterError
+from balsa_store.cli import status_table
 from balsa_store.client import StoreClient, StoreError
 from balsa_store.client.errors import PermissionDenied
 from balsa_store.client.types import StatusResponse
@@ -17,13 +18,6 @@ from balsa_tools.commands.hints import say
 from balsa_tools.commands.store.connection import Target
 from balsa_tools.commands.store.guard import Guard
 from balsa_tools.commands.store.output import filled, show_rows
-
-_STATUS_COLUMNS = (
-    *("ENDPOINT", "ID", "VERSION", "STORAGE VERSION", "DB SIZE", "IN USE", "PERCENTAGE NOT IN USE", "QUOTA"),
-    *("IS LEADER", "IS LEARNER", "RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX", "ERRORS"),
-    *("DOWNGRADE TARGET VERSION", "DOWNGRADE ENABLED"),
-)
-_UNITS = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 class _Health(NamedTuple):
@@ -38,7 +32,9 @@ async def status(store: StoreClient, args: Namespace, _: Guard) -> int:
     statuses = await asyncio.gather(*(_status(args.target, url) for url in urls))
     answered = [(name, found) for name, found in zip(urls.values(), statuses, strict=True) if found]
     documents = [{"Endpoint": name, "Status": _document(found)} for name, found in answered]
-    show_rows(args, documents or None, _STATUS_COLUMNS, [[name, *_row(found)] for name, found in answered])
+    show_rows(
+        args, documents or None, status_table.COLUMNS, [status_table.row(*answer) for answer in answered]
+    )
     return int(len(answered) < len(urls))
 
 
@@ -95,44 +91,9 @@ def _print_health(result: _Health) -> None:
         say(f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}", file=sys.stderr)
 
 
-def _document(found: StatusResponse) -> dict[str, object]:
-    header = filled(
-        cluster_id=found.cluster_id,
-        member_id=found.member_id,
-        revision=found.revision,
-        raft_term=found.raft_term,
-    )
-    document = filled(
-        header=header,
-        version=found.version,
-        dbSize=found.db_size_bytes,
-        leader=found.leader,
-        raftIndex=found.raft_index,
-        raftTerm=found.raft_term,
-        raftAppliedIndex=found.raft_applied_index,
-        errors=found.errors,
-        dbSizeInUse=found.db_size_in_use_bytes,
-        isLearner=found.is_learner,
-        storageVersion=found.storage_version,
-        dbSizeQuota=found.quota_bytes,
-    )
-    return document | {
-        "downgradeInfo": filled(enabled=bool(found.downgrade_target), targetVersion=found.downgrade_target)
-    }
-
-
-def _row(found: StatusResponse) -> list[object]:
-    size, used = found.db_size_bytes, found.db_size_in_use_bytes
-    return [
-        *(f"{found.member_id:x}", found.version, found.storage_version),
-        *(_size(size), _size(used), f"{100 - used * 100 // size if size else 0}%", _size(found.quota_bytes)),
-        *(found.leader == found.member_id, found.is_learner),
-        *(found.raft_term, found.raft_index, found.raft_applied_index, ", ".join(found.errors)),
-        *(found.downgrade_target, bool(found.downgrade_target)),
-    ]
-
-
-def _size(size_bytes: int) -> str:
-    power = (len(str(abs(size_bytes))) - 1) // 3
-    amount = round(size_bytes / 1000**power, 1)
-    return f"{amount:.{1 if power and amount < 10 else 0}f} {_UNITS[power]}"
+def _document(status: StatusResponse) -> dict[str, object]:
+    fields = status_table.document(status)
+    fields["header"] = filled(**fields["header"])
+    downgrade = filled(enabled=bool(status.downgrade_target), targetVersion=status.downgrade_target)
+    document = filled(**fields, storageVersion=status.storage_version, dbSizeQuota=status.quota_bytes)
+    return document | {"downgradeInfo": downgrade}

@@ -92,17 +92,6 @@ def _connection(parser: ArgumentParser) -> None:
     group = parser.add_argument_group("connection")
     add = group.add_argument
     add("--member", default="", metavar="NAME", help="ask only this member, such as store-2")
-    add(
-        "--endpoints",
-        action="append",
-        metavar="URL,...",
-        help="use this store or etcd, not the current cluster's",
-    )
-    add("--cacert", default="", metavar="FILE", help="verify the servers with this certificate authority")
-    add("--cert", default="", metavar="FILE", help="present this client certificate")
-    add("--key", dest="key_file", default="", metavar="FILE", help="the private key of --cert")
-    add("--user", default="", metavar="NAME[:PASSWORD]", help="log in as this user")
-    add("--password", default="", help="the password of --user")
     etcdctl_flags.add(group, REQUEST_TIMEOUT_S)
 
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import sys
 from argparse import Namespace
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from balsa_store.cli import status_table
 from balsa_store.client import KeyValue
 
 _FIELDS = ("key", "create_revision", "mod_revision", "version", "value", "lease")  # in etcdctl's order
@@ -26,8 +27,9 @@ def show_rows(
     args: Namespace, document: object, columns: Sequence[str], rows: Iterable[Sequence[object]]
 ) -> None:
     """Print an answer that can also be shown as a table."""
-    cells = [[str(cell).lower() if isinstance(cell, bool) else str(cell) for cell in row] for row in rows]
-    show(args, document, _table(columns, cells) if args.write_out == "table" else map(", ".join, cells))
+    cells = [list(map(status_table.cell, row)) for row in rows]
+    table = status_table.lines(columns, cells, status_table.BOXES)
+    show(args, document, table if args.write_out == "table" else map(", ".join, cells))
 
 
 def answer(revision: int, **fields: object) -> dict[str, object]:
@@ -43,22 +45,6 @@ def filled(**fields: object) -> dict[str, object]:
 def pairs(*found: KeyValue | None) -> list[bytes]:
     """List each key, followed by its value."""
     return [part for each in found if each for part in (each.key, each.value)]
-
-
-def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    widths = [max(map(len, column)) for column in zip(columns, *rows, strict=True)]
-
-    def rule(left: str, middle: str, right: str) -> str:
-        return left + middle.join("─" * (width + 2) for width in widths) + right
-
-    def line(cells: Sequence[str], alignment: str) -> str:
-        return "│" + "".join(
-            f" {cell:{alignment}{width}} │" for cell, width in zip(cells, widths, strict=True)
-        )
-
-    yield from (rule("┌", "┬", "┐"), line(columns, "^"), rule("├", "┼", "┤"))
-    yield from (line(row, ">") for row in rows)
-    yield rule("└", "┴", "┘")
 
 
 def _plain(value: object) -> object:
