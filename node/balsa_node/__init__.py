@@ -12,6 +12,7 @@ machine/  the agent that connects the nodes of several machines
 hollow/   many simulated nodes in one process
 
 linux.py            system calls that Python's `os` lacks
+inotify.py          the kernel's notifications about files
 forks.py            the only place that forks
 subordinate_ids.py  the UID and GID ranges of a rootless user namespace
 disk_usage.py       measures the disk space of files

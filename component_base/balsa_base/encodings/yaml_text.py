@@ -2,8 +2,7 @@
 `yes` is true, `012` is ten, `12:30` and `2024-01-01` are strings, and a number without a fraction is an integer.
 The result is JSON: keys are strings, and unknown tags mean nothing. PyYAML only parses the syntax.
 
-This lies in the lowest package because kubeconfigs need it. It imports nothing of Balsa, so that the test kit can
-load it by its path.
+This lies in the lowest package because kubeconfigs need it.
 """
 
 from __future__ import annotations
@@ -33,12 +32,6 @@ _INT = re.compile(r"[-+]?(?:0[bB][01]+|0[xX][0-9a-fA-F]+|0[oO][0-7]+|(?P<octal>0
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _EXPONENT_FROM = 1e21  # Go writes greater numbers with an exponent
 _BOM, _REPLACEMENT = "\ufeff", "\ufffd"
-_ENCODINGS = (  # by a file's first bytes: a byte order mark, or the zeros of an ASCII character (YAML 1.2, 5.2)
-    (rb"\x00\x00(\xfe\xff|\x00.)", "utf-32-be"),
-    (rb"(\xff\xfe|.\x00)\x00\x00", "utf-32-le"),
-    (rb"\xfe\xff|\x00.", "utf-16-be"),
-    (rb"\xff\xfe|.\x00", "utf-16-le"),
-)
 _SLIPS = (  # common mistakes in or before an error's line, which the parser does not name
     (r"^ *\t", "indent with spaces, not tabs"),
     ("\xa0", "replace the no-break space (U+00A0) there"),
@@ -62,8 +55,8 @@ def decode(raw: bytes | str) -> str:
     Other bytes, as of a comment in Latin-1, become U+FFFD, as for kubectl. Line ends stay as they are."""
     if isinstance(raw, str):
         return raw.removeprefix(_BOM)
-    encoding = next((name for start, name in _ENCODINGS if re.match(start, raw, re.DOTALL)), "utf-8")
-    return raw.decode(encoding, errors="replace").removeprefix(_BOM)
+    # PyYAML's own detection refuses UTF-32, UTF-16 without a byte order mark, and a comment in Latin-1.
+    return raw.decode(json.detect_encoding(raw), errors="replace").removeprefix(_BOM)
 
 
 def load(raw: bytes | str) -> Any:

@@ -13,7 +13,8 @@ from unittest.mock import Mock
 import pytest
 
 from balsa_launcher.cluster_file import reader
-from balsa_tools.application import edits, file_tree, inotify, watched
+from balsa_node import inotify
+from balsa_tools.application import edits, file_tree, watched
 from tests.support.waiting import until
 
 

@@ -17,8 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from balsa_node import linux
-from balsa_tools.application import inotify
+from balsa_node import inotify, linux
 from balsa_tools.application.watched import Watched
 from balsa_tools.past.history_text import printable
 

@@ -8,15 +8,15 @@ next refresh brings the Secret's own content back, as the start of an agent does
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
-import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from balsa_base.program import faults
+from balsa_node import inotify
 from balsa_node.agent import tokens
 from balsa_node.agent.pod_spec import uid
 from balsa_node.agent.volumes import atomic_writer, ownership
@@ -25,10 +25,6 @@ from balsa_node.agent.volumes.payload import File, Payload
 
 # The first words of the notes. The name of a volume follows, and after OPENED that of a Secret.
 WRITTEN, WATCHED, OPENED = "written", "watched", "opened"
-_IN_OPEN, _IN_ONESHOT = 0x20, 0x80000000
-_EVENT = struct.Struct("iIII")  # watch, mask, cookie, and the length of a name, which a file's events lack
-
-_libc = ctypes.CDLL(None)
 
 
 def write(request: Request, files: Payload) -> None:
@@ -66,8 +62,9 @@ class _Secrets:
         self.renewal, self._loop = renewal, asyncio.get_running_loop()
         self._written: dict[Path, Payload] = {}
         self._watches: dict[int, tuple[str, str]] = {}  # the pod and the subject of the note for each
-        self._inotify = _libc.inotify_init1(os.O_CLOEXEC | os.O_NONBLOCK)
-        if self._inotify >= 0:  # otherwise no volume is noted as WATCHED
+        self._inotify = -1
+        with suppress(OSError):  # no volume is noted as WATCHED then
+            self._inotify = inotify.create()
             self._loop.add_reader(self._inotify, self._read_events)
 
     def concern(self, request: Request, files: Payload) -> bool:
@@ -100,16 +97,16 @@ class _Secrets:
         pod, volume, is_complete = uid(request.pod), request.volume["name"], True
         for path, file in files.items():
             if file.secret in self.renewal.secrets:
-                watch = _libc.inotify_add_watch(
-                    self._inotify, bytes(directory / path), ctypes.c_uint32(_IN_OPEN | _IN_ONESHOT)
-                )
-                self._watches[watch] = (pod, f"{OPENED} {volume} {file.secret}")
-                is_complete &= watch >= 0
+                try:
+                    watch = inotify.add(self._inotify, directory / path, inotify.OPEN | inotify.ONESHOT)
+                    self._watches[watch] = (pod, f"{OPENED} {volume} {file.secret}")
+                except OSError:
+                    is_complete = False
         faults.note(self.renewal, pod, f"{WATCHED} {volume}", is_complete)
 
     def _read_events(self) -> None:
-        for watch, mask, _, _ in _EVENT.iter_unpack(os.read(self._inotify, 256 * _EVENT.size)):
-            if (subject := self._watches.pop(watch, None)) and mask & _IN_OPEN:
+        for watch, mask, _ in inotify.read(self._inotify):
+            if (subject := self._watches.pop(watch, None)) and mask & inotify.OPEN:
                 faults.note(self.renewal, *subject, True)
 
 

@@ -1,6 +1,6 @@
-"""The kernel's notifications of changes in folders, as inotify(7) describes them.
+"""The kernel's notifications of changes in files and folders, as inotify(7) describes them.
 
-watchdog is not used, since it hides an overflow of the queue and cannot leave out a folder of a tree.
+docs/maintainers/adr/libraries.md explains why watchfiles is not used.
 """
 
 from __future__ import annotations
@@ -13,10 +13,14 @@ import termios
 from collections.abc import Iterator
 from pathlib import Path
 
-MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE, DELETE = 0x2, 0x4, 0x8, 0x40, 0x80, 0x100, 0x200
-UNMOUNT, OVERFLOW = 0x2000, 0x4000
-_ONLYDIR, _DONT_FOLLOW, _EXCL_UNLINK = 0x1000000, 0x2000000, 0x4000000
-_CHANGES = MODIFY | ATTRIB | CLOSE_WRITE | MOVED_FROM | MOVED_TO | CREATE | DELETE
+ATTRIB = 0x4
+CLOSE_WRITE = 0x8
+OPEN = 0x20
+UNMOUNT = 0x2000
+OVERFLOW = 0x4000
+ONESHOT = 0x80000000
+_CHANGES = 0x3CE  # MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE and DELETE
+_REAL_FOLDER = 0x7000000  # ONLYDIR, DONT_FOLLOW and EXCL_UNLINK
 _EVENT = struct.Struct("iIII")  # watch, mask, cookie, and the length of the name that follows
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -27,10 +31,10 @@ def create() -> int:
     return _checked(_libc.inotify_init1(os.O_CLOEXEC | os.O_NONBLOCK))
 
 
-def add(instance: int, folder: Path) -> int:
-    """Watch a folder, and return the watch, which is the same for each of its paths. Raises OSError."""
-    mask = _CHANGES | _ONLYDIR | _DONT_FOLLOW | _EXCL_UNLINK
-    return _checked(_libc.inotify_add_watch(instance, bytes(folder), mask))
+def add(instance: int, path: Path, mask: int = _CHANGES | _REAL_FOLDER) -> int:
+    """Return a watch, which is the same for each path of a file. It reports a folder's changes unless `mask` asks
+    for other events. Raises OSError."""
+    return _checked(_libc.inotify_add_watch(instance, bytes(path), ctypes.c_uint32(mask)))
 
 
 def remove(instance: int, watch: int) -> None:
@@ -41,7 +45,8 @@ def remove(instance: int, watch: int) -> None:
 def read(instance: int) -> Iterator[tuple[int, int, str]]:
     """Yield the watch, the mask and the entry's name of each event that is queued now."""
     (size,) = struct.unpack("i", fcntl.ioctl(instance, termios.FIONREAD, bytes(4)))
-    data, offset = os.read(instance, size) if size else b"", 0
+    data = os.read(instance, size) if size else b""
+    offset = 0
     while offset < len(data):
         watch, mask, _, length = _EVENT.unpack_from(data, offset)
         offset += _EVENT.size + length
