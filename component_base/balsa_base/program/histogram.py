@@ -4,35 +4,36 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
+from itertools import accumulate
 
 from prometheus_client.core import HistogramMetricFamily
 
 
 class Histogram:
-    """A histogram of seconds, for one writer at a time. The bounds are inclusive, as Prometheus' are."""
+    """A histogram for one writer at a time. The bounds are inclusive, as Prometheus' are."""
 
-    __slots__ = ("_bounds", "_counts", "_sum_s")
+    __slots__ = ("bounds", "counts", "total")
 
-    def __init__(self, bounds_s: Sequence[float]) -> None:
-        self._bounds = list(bounds_s)
-        self._counts = [0] * (len(self._bounds) + 1)
-        self._sum_s = 0.0
+    def __init__(self, bounds: Sequence[float]) -> None:
+        self.bounds = bounds
+        self.counts = [0] * (len(bounds) + 1)
+        self.total = 0.0
 
-    def observe(self, value_s: float) -> None:
-        self._counts[bisect_left(self._bounds, value_s)] += 1
-        self._sum_s += value_s
+    def observe(self, value: float) -> None:
+        self.counts[bisect_left(self.bounds, value)] += 1
+        self.total += value
 
     @property
     def count(self) -> int:
-        return sum(self._counts)
+        return sum(self.counts)
+
+    def cumulative(self) -> list[tuple[str, float]]:
+        """Return each bucket's upper bound with the number of values at or below it, as Prometheus writes them."""
+        bounds = [*(str(float(bound)) for bound in self.bounds), "+Inf"]
+        return list(zip(bounds, accumulate(self.counts), strict=True))
 
     def add_to(self, family: HistogramMetricFamily, labels: Sequence[str] = ()) -> None:
-        buckets: list[tuple[str, float]] = []
-        total = 0
-        for bound, count in zip([*map(str, self._bounds), "+Inf"], self._counts, strict=True):
-            total += count
-            buckets.append((bound, total))
-        family.add_metric(list(labels), buckets, self._sum_s)
+        family.add_metric(labels, self.cumulative(), self.total)
 
 
 def exponential(start_s: float, factor: float, count: int) -> list[float]:

@@ -1,16 +1,16 @@
 """Cheap metrics: plain numbers by their labels, for use on one event loop.
 
-prometheus_client's own take a lock and ten microseconds for each observation; these are turned into its families
-when `/metrics` is asked for.
+prometheus_client renders them when `/metrics` is asked for. Its own metrics cost up to a microsecond more for each
+observation; docs/maintainers/adr/libraries.md has the measurements.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Iterator, Sequence
-from typing import ClassVar
+from collections.abc import Iterable, Iterator, Sequence
+from types import SimpleNamespace
+from typing import ClassVar, cast
 
-from prometheus_client import REGISTRY, CollectorRegistry
+from prometheus_client import REGISTRY, CollectorRegistry, generate_latest
 from prometheus_client.core import (
     CounterMetricFamily,
     GaugeMetricFamily,
@@ -20,38 +20,23 @@ from prometheus_client.core import (
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from balsa_base.program.histogram import Histogram
+
 Labels = tuple[str, ...]
 
 
-class Buckets:
-    """A histogram that costs one bisection."""
-
-    __slots__ = ("bounds", "counts", "total")
-
-    def __init__(self, bounds: Sequence[float]) -> None:
-        self.bounds = bounds
-        self.counts = [0] * (len(bounds) + 1)
-        self.total = 0.0
-
-    def observe(self, value: float) -> None:
-        self.counts[bisect_left(self.bounds, value)] += 1
-        self.total += value
-
-    def cumulative(self) -> list[tuple[str, float]]:
-        """Return each bucket's upper bound with the number of values at or below it, as Prometheus writes them."""
-        so_far = 0
-        found: list[tuple[str, float]] = []
-        for bound, count in zip((*self.bounds, None), self.counts, strict=True):
-            so_far += count
-            found.append(("+Inf" if bound is None else str(float(bound)), so_far))
-        return found
+def exposition(families: Iterable[Metric]) -> str:
+    """Render metric families that no registry holds in Prometheus' text format."""
+    return generate_latest(cast(Collector, SimpleNamespace(collect=lambda: families))).decode()
 
 
 class _Series(Collector):
     def __init__(
         self, name: str, text: str, labels: Labels, registry: CollectorRegistry | None = REGISTRY
     ) -> None:
-        self._name, self._text, self._labels = name, text, labels
+        self._name = name
+        self._text = text
+        self._labels = labels
         if registry is not None:
             registry.register(self)
 
@@ -108,20 +93,19 @@ class Histograms(_Series):
         registry: CollectorRegistry | None = REGISTRY,
     ) -> None:
         self._bounds = tuple(bounds)
-        self.values: dict[Labels, Buckets] = {}
+        self.values: dict[Labels, Histogram] = {}
         super().__init__(name, text, labels, registry)
 
     def observe(self, labels: Labels, value: float) -> None:
         (self.values.get(labels) or self.of(labels)).observe(value)
 
-    def of(self, labels: Labels) -> Buckets:
-        found = self.values.get(labels)
-        if found is None:
-            found = self.values[labels] = Buckets(self._bounds)
-        return found
+    def of(self, labels: Labels) -> Histogram:
+        if labels not in self.values:
+            self.values[labels] = Histogram(self._bounds)
+        return self.values[labels]
 
     def collect(self) -> Iterator[Metric]:
         family = HistogramMetricFamily(self._name, self._text, labels=self._labels)
-        for labels, buckets in self.values.items():
-            family.add_metric(labels, buckets.cumulative(), buckets.total)
+        for labels, histogram in self.values.items():
+            histogram.add_to(family, labels)
         yield family

@@ -9,7 +9,8 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from balsa_base.program.series import BareCounts, Buckets, Counts, Histograms, Labels, Levels
+from balsa_base.program.histogram import Histogram
+from balsa_base.program.series import BareCounts, Counts, Histograms, Labels, Levels
 from balsa_control_plane.api import meta
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.apiserver.messages import Request
@@ -119,9 +120,9 @@ class _Request:
     def __init__(self, labels: Labels, dry_run: str) -> None:
         self.labels = labels
         self.codes: dict[int, Labels] = {}
-        self.durations: Buckets = DURATIONS.of((*labels, dry_run))
-        self.sli: Buckets = SLI_DURATIONS.of(labels)
-        self.sizes: Buckets = SIZES.of(labels)
+        self.durations: Histogram = DURATIONS.of((*labels, dry_run))
+        self.sli: Histogram = SLI_DURATIONS.of(labels)
+        self.sizes: Histogram = SIZES.of(labels)
 
 
 _KINDS: dict[tuple[object, ...], _Request] = {}

@@ -294,7 +294,7 @@ class Agent:
     def _certificate_and_dns_metrics(self) -> list[str]:
         dns = self._networking.dns
         lifetimes = metrics.certificate_lifetimes(self._options.certificates(), self._client.clock.wall())
-        return [lifetimes, *(dns.metrics() if dns else ())]
+        return [lifetimes, dns.metrics() if dns else ""]
 
     def _image_disk(self) -> Disk:
         measured = self._measure()

@@ -7,7 +7,7 @@ something has happened to it and at least once a minute; the `kubelet_pleg_*` me
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, cast
@@ -15,10 +15,9 @@ from typing import Any, cast
 import prometheus_client
 from cryptography import x509
 from prometheus_client import CollectorRegistry
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
+from prometheus_client.core import GaugeMetricFamily
 
-from balsa_base.program.series import BareCounts, Counts, Histograms, Levels
+from balsa_base.program.series import BareCounts, Counts, Histograms, Levels, exposition
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.api.version import GIT_VERSION, MINOR
 from balsa_node.runtime.interface import Runtime
@@ -76,31 +75,23 @@ _BUILD.set(("1", str(MINOR), GIT_VERSION), 1)
 
 
 def render() -> bytes:
-    """Render the metrics of the agent and of its process."""
-    return prometheus_client.generate_latest(_Merged())
-
-
-class _Merged(Collector):
-    """Has each family once, as Go's parser demands. A fork of the supervisor inherits the API server's too."""
-
-    def collect(self) -> Iterable[Metric]:
-        registries = (prometheus_client.REGISTRY, REGISTRY)
-        return {family.name: family for each in registries for family in each.collect()}.values()
+    """Render the metrics of the agent and of its process. Each family comes once, as Go's parser demands, although
+    a fork of the supervisor inherits the API server's too."""
+    registries = (prometheus_client.REGISTRY, REGISTRY)
+    return exposition(
+        {family.name: family for each in registries for family in each.collect()}.values()
+    ).encode()
 
 
 def certificate_lifetimes(certificates: Mapping[str, bytes], now_s: float) -> str:
     """Render how long the agent's certificates are still valid. They are in PEM, by "client" and "server"."""
-    lines = []
+    families = []
     for kind, pem in certificates.items():
         with suppress(ValueError):  # it has none, or its file is being replaced
             left_s = x509.load_pem_x509_certificate(pem).not_valid_after_utc.timestamp() - now_s
             metric = f"kubelet_certificate_manager_{kind}_ttl_seconds"
-            lines += [
-                f"# HELP {metric} Time until it expires.",
-                f"# TYPE {metric} gauge",
-                f"{metric} {left_s:.0f}",
-            ]
-    return "".join(f"{each}\n" for each in lines)
+            families.append(GaugeMetricFamily(metric, "Time until it expires.", round(left_s)))
+    return exposition(families)
 
 
 def observe_status(old: Object, new: Object, age_s: float) -> None:

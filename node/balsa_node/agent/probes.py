@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
-from balsa_base.program.series import Buckets
+from balsa_base.program.histogram import Histogram
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.client.clock import Clock
 from balsa_node.agent import metrics, probe_state
@@ -43,7 +43,7 @@ class Tally:
     """All runs of one probe, over the restarts of its container."""
 
     results: Counter[bool] = field(default_factory=Counter)
-    durations: Buckets = field(default_factory=lambda: Buckets(metrics.SECONDS))
+    durations: Histogram = field(default_factory=lambda: Histogram(metrics.SECONDS))
 
 
 class PodProbes:

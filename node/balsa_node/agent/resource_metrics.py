@@ -5,9 +5,11 @@ metrics-server reads it for `kubectl top` and for horizontal autoscaling. Pure, 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
 
+from prometheus_client.core import GaugeMetricFamily, Metric
+
+from balsa_base.program.series import exposition
 from balsa_control_plane.api.meta import Object
 from balsa_node.agent import stats, times
 
@@ -42,43 +44,24 @@ _FAMILIES: tuple[tuple[str, tuple[tuple[str, str, str, Value], ...]], ...] = (
 
 
 def text(summary: Object, measured_at_s: float | None = None) -> str:
-    """Render a /stats/summary document as /metrics/resource in Prometheus' text format, which requires all
-    lines of a metric to be together."""
-    used = {
-        "container": list(_labelled_containers(summary)),
-        "node": [("", summary["node"])],
-        "pod": list(_labelled_pods(summary)),
-    }
-    lines = []
-    for whose, metrics in _FAMILIES:
-        for name, kind, says, value in metrics:
-            lines += [f"# HELP {whose}_{name} {says}", f"# TYPE {whose}_{name} {kind}"]
-            timestamp = "" if measured_at_s is None or value is _start_s else f" {int(measured_at_s * 1000)}"
-            values = ((labels, value(each)) for labels, each in used[whose])
-            lines += [
-                f"{whose}_{name}{labels} {each}{timestamp}" for labels, each in values if each is not None
-            ]
-    lines += [
-        "# HELP resource_scrape_error 1 if there was an error while getting container metrics, 0 otherwise"
+    """Render a /stats/summary document as /metrics/resource."""
+    pods = [
+        ({"namespace": pod["podRef"]["namespace"], "pod": pod["podRef"]["name"]}, pod)
+        for pod in summary["pods"]
     ]
-    lines += ["# TYPE resource_scrape_error gauge", "resource_scrape_error 0", ""]
-    return "\n".join(lines)
-
-
-def _labelled_containers(summary: Object) -> Iterator[tuple[str, Object]]:
-    for pod in summary["pods"]:
-        for each in pod["containers"]:
-            yield _labels(container=each["name"], **_pod_labels(pod)), each
-
-
-def _labelled_pods(summary: Object) -> Iterator[tuple[str, Object]]:
-    return ((_labels(**_pod_labels(pod)), pod) for pod in summary["pods"])
-
-
-def _pod_labels(pod: Object) -> dict[str, Any]:
-    return {"namespace": pod["podRef"]["namespace"], "pod": pod["podRef"]["name"]}
-
-
-def _labels(**labels: str) -> str:
-    """Format the labels of a metric. Kubernetes names need no escaping."""
-    return "{" + ",".join(f'{name}="{value}"' for name, value in labels.items()) + "}"
+    containers = [
+        ({"container": container["name"], **labels}, container)
+        for labels, pod in pods
+        for container in pod["containers"]
+    ]
+    users = {"container": containers, "node": [({}, summary["node"])], "pod": pods}
+    families = []
+    for whose, metrics in _FAMILIES:
+        for name, kind, says, value_of in metrics:
+            families.append(family := Metric(f"{whose}_{name.removesuffix('_total')}", says, kind))
+            timestamp = None if value_of is _start_s else measured_at_s
+            for labels, used in users[whose]:
+                if (value := value_of(used)) is not None:
+                    family.add_sample(f"{whose}_{name}", labels, value, timestamp)
+    says = "1 if there was an error while getting container metrics, 0 otherwise"
+    return exposition([*families, GaugeMetricFamily("resource_scrape_error", says, 0)])

@@ -12,6 +12,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from prometheus_client.core import GaugeMetricFamily
+
+from balsa_base.program.series import exposition
 from balsa_control_plane.api.meta import Object
 from balsa_node.agent import stats
 from balsa_node.agent.container_files import log_directory
@@ -175,11 +178,10 @@ def _network_stats(interfaces: Mapping[str, Figures], time: str) -> Object:
 
 def _log_metrics(pods: _Pods, log_root: Path) -> str:
     metric = "kubelet_container_log_filesystem_used_bytes"
-    lines = [f"# HELP {metric} Bytes that a container's logs take.", f"# TYPE {metric} gauge"]
+    labels = ("container", "namespace", "pod", "uid")
+    family = GaugeMetricFamily(metric, "Bytes that a container's logs take.", labels=labels)
     for pod, containers in pods:
         for container in (each.config.name for each in stats.running(containers)):
-            labels = (
-                f'container="{container}",namespace="{namespace(pod)}",pod="{name(pod)}",uid="{uid(pod)}"'
-            )
-            lines.append(f"{metric}{{{labels}}} {tree(log_directory(log_root, pod) / container)[0]}")
-    return "".join(f"{each}\n" for each in lines)
+            size_bytes = tree(log_directory(log_root, pod) / container)[0]
+            family.add_metric((container, namespace(pod), name(pod), uid(pod)), size_bytes)
+    return exposition([family])

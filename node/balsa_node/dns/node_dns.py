@@ -19,7 +19,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from prometheus_client.core import CounterMetricFamily
+
 from balsa_base.program import logs
+from balsa_base.program.series import exposition
 from balsa_control_plane.client.clock import Clock
 from balsa_control_plane.client.gvr import SERVICES
 from balsa_control_plane.client.informer import InformerFactory
@@ -206,13 +209,14 @@ class NodeDns:
 
     # ---- statistics
 
-    def metrics(self) -> Iterator[str]:
-        """Yield the DNS counters in Prometheus' text format."""
-        yield "# HELP balsa_dns_responses_total Answers to DNS queries of pods, by response code\n"
-        yield "# TYPE balsa_dns_responses_total counter\n"
+    def metrics(self) -> str:
+        """Render the DNS counters in Prometheus' text format."""
+        says = "Answers to DNS queries of pods, by response code"
+        responses = CounterMetricFamily("balsa_dns_responses", says, labels=("view", "rcode"))
         for view, resolver in (("cluster", self._of_cluster), ("host", self._of_host)):
             for rcode, count in resolver.metrics():
-                yield f'balsa_dns_responses_total{{view="{view}",rcode="{rcode}"}} {count}\n'
-        yield "# HELP balsa_dns_forwarded_total Queries forwarded to the host's name servers\n"
-        yield "# TYPE balsa_dns_forwarded_total counter\n"
-        yield f"balsa_dns_forwarded_total {self._forwarder.asked}\n"
+                responses.add_metric((view, rcode), count)
+        says = "Queries forwarded to the host's name servers"
+        return exposition(
+            [responses, CounterMetricFamily("balsa_dns_forwarded", says, self._forwarder.asked)]
+        )

@@ -209,7 +209,7 @@ async def test_the_usage_of_claims_is_asked_for_once_a_minute(
     ]
     assert (plain["pvcRef"]["name"], driver["pvcRef"]["name"]) == ("c", "web-driver")
     assert (
-        'kubelet_volume_stats_used_bytes{namespace="default",persistentvolumeclaim="c"} 35840\n'
+        'kubelet_volume_stats_used_bytes{namespace="default",persistentvolumeclaim="c"} 35840.0\n'
         in volume_usage.metrics([plain])
     )
     for clock.now_s, time in ((179, "00:02:00Z"), (180, "00:03:00Z"), (300, "00:05:00Z")):

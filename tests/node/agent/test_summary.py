@@ -143,7 +143,7 @@ def test_cgroups_count_before_processes_and_a_pod_keeps_the_time_of_a_former_con
 def test_the_lifetimes_of_certificates() -> None:
     pem = CertificateAuthority.create("ca").cert_pem
     left_s = [
-        int(metrics.certificate_lifetimes({"client": b"", "server": pem}, now_s).split()[-1])
+        float(metrics.certificate_lifetimes({"client": b"", "server": pem}, now_s).split()[-1])
         for now_s in (0, 9)
     ]
     assert left_s[0] - left_s[1] == 9

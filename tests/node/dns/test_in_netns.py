@@ -93,7 +93,7 @@ async def test_names_of_the_cluster_and_of_others(node: Node) -> None:
     await node.answers("10.96.0.5")
     await node.answers("192.0.2.1", NAME)
     await node.answers("192.0.2.1", NAME, GATEWAY)
-    assert 'balsa_dns_responses_total{view="host",rcode="NOERROR"} 2\n' in list(node.dns.metrics())
+    assert 'balsa_dns_responses_total{rcode="NOERROR",view="host"} 2.0\n' in node.dns.metrics()
 
 
 async def test_a_dns_server_of_the_user_takes_its_place(node: Node) -> None:

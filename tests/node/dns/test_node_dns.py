@@ -145,11 +145,11 @@ async def test_answers_follow_the_api_and_are_counted(node: Node) -> None:
     assert await node.ask("db.shop.svc.cluster.local.") == ["10.244.1.7"]
     pointers = [await node.ask(f"{each}.in-addr.arpa.", "PTR") for each in ("5.0.96.10", "7.1.244.10")]
     assert pointers == [[web], ["a.db.shop.svc.cluster.local."]]
-    assert [each.split("_total")[1] for each in node.dns.metrics() if each[0] != "#"] == [
-        '{view="cluster",rcode="NOERROR"} 4\n',
-        '{view="cluster",rcode="NXDOMAIN"} 1\n',
-        '{view="host",rcode="NXDOMAIN"} 1\n',
-        " 0\n",
+    assert [each.split("_total")[1] for each in node.dns.metrics().splitlines() if each[0] != "#"] == [
+        '{rcode="NOERROR",view="cluster"} 4.0',
+        '{rcode="NXDOMAIN",view="cluster"} 1.0',
+        '{rcode="NXDOMAIN",view="host"} 1.0',
+        " 0.0",
     ]
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from time import perf_counter
 
-from balsa_base.program.series import Buckets, Histograms
+from balsa_base.program.histogram import Histogram
+from balsa_base.program.series import Histograms
 from balsa_control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Operation
 
 Run = Callable[[AdmissionRequest], Awaitable[None]]
@@ -31,7 +32,7 @@ STEPS = Histograms(
 )
 
 
-_Measured = tuple[str, Run, Buckets]
+_Measured = tuple[str, Run, Histogram]
 
 
 class Step:

@@ -8,7 +8,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from balsa_base.program.series import Buckets
+from balsa_base.program.histogram import Histogram
 from balsa_control_plane.apiserver.flowcontrol.fairness import Fairness
 from balsa_control_plane.apiserver.flowcontrol.levels import Level
 from balsa_control_plane.apiserver.flowcontrol.tallies import Tally
@@ -22,7 +22,7 @@ _GAUGES_OF_FLOWS: dict[str, tuple[str, Callable[[Tally], float]]] = {
     "current_executing_requests": ("Requests being served.", lambda tally: tally.executing),
     "current_executing_seats": ("Seats taken by requests being served.", lambda tally: tally.executing_seats),
 }
-_HISTOGRAMS: dict[str, tuple[str, Callable[[Tally], Buckets]]] = {
+_HISTOGRAMS: dict[str, tuple[str, Callable[[Tally], Histogram]]] = {
     "request_queue_length_after_enqueue": (
         "Length of the queue, as a request finds it once it is in it.",
         lambda tally: tally.queue_length,
@@ -73,7 +73,7 @@ def _flow_metrics(tallies: list[Tally]) -> Iterator[Metric]:
     for name, (text, buckets) in _HISTOGRAMS.items():
         histogram = HistogramMetricFamily(_PREFIX + name, text, labels=_FLOW)
         for tally in tallies:
-            _add_histogram(histogram, _labels(tally), buckets(tally))
+            buckets(tally).add_to(histogram, _labels(tally))
         yield histogram
     dispatched = CounterMetricFamily(_PREFIX + "dispatched_requests", "Requests served.", labels=_FLOW)
     refused = CounterMetricFamily(
@@ -94,15 +94,11 @@ def _flow_metrics(tallies: list[Tally]) -> Iterator[Metric]:
         late.add_metric(labels, tally.unaccommodated)
         for reason, count in tally.rejected.items():
             refused.add_metric((*labels, reason), count)
-        _add_histogram(waits, (*labels, "true"), tally.waited_s)
-        _add_histogram(waits, (*labels, "false"), tally.refused_after_s)
-        _add_histogram(serves, (*labels, "regular"), tally.executed_s)
+        tally.waited_s.add_to(waits, (*labels, "true"))
+        tally.refused_after_s.add_to(waits, (*labels, "false"))
+        tally.executed_s.add_to(serves, (*labels, "regular"))
     yield from (dispatched, refused, late, waits, serves)
 
 
 def _labels(tally: Tally) -> tuple[str, str]:
     return tally.level, tally.schema
-
-
-def _add_histogram(family: HistogramMetricFamily, labels: tuple[str, ...], buckets: Buckets) -> None:
-    family.add_metric(labels, buckets.cumulative(), buckets.total)

@@ -4,7 +4,7 @@ when they are scraped.
 
 from __future__ import annotations
 
-from balsa_base.program.series import Buckets
+from balsa_base.program.histogram import Histogram
 
 DURATION_BUCKETS_S = (0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30)
 LENGTH_BUCKETS = (0, 10, 25, 50, 100, 250, 500, 1000)
@@ -39,11 +39,11 @@ class Tally:
         self.rejected: dict[str, int] = {}
         self.waiting = self.waiting_seats = 0
         self.executing = self.executing_seats = 0
-        self.waited_s = Buckets(DURATION_BUCKETS_S)
-        self.refused_after_s = Buckets(DURATION_BUCKETS_S)
-        self.executed_s = Buckets(DURATION_BUCKETS_S)
-        self.seats = Buckets(SEATS_BUCKETS)
-        self.queue_length = Buckets(LENGTH_BUCKETS)
+        self.waited_s = Histogram(DURATION_BUCKETS_S)
+        self.refused_after_s = Histogram(DURATION_BUCKETS_S)
+        self.executed_s = Histogram(DURATION_BUCKETS_S)
+        self.seats = Histogram(SEATS_BUCKETS)
+        self.queue_length = Histogram(LENGTH_BUCKETS)
 
     def reject(self, reason: str) -> None:
         self.rejected[reason] = self.rejected.get(reason, 0) + 1

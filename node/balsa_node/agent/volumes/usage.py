@@ -13,6 +13,9 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from prometheus_client.core import GaugeMetricFamily
+
+from balsa_base.program.series import exposition
 from balsa_control_plane.api.meta import Object
 from balsa_node.agent.errors import VolumeError
 from balsa_node.agent.pod_spec import name, namespace
@@ -103,14 +106,11 @@ def of_file_system(path: str) -> dict[str, Any]:
 def metrics(volumes: Iterable[Object]) -> str:
     """Render volume usage under the kubelet's metric names. A claim that pods share is reported once."""
     by_claim = {(each["pvcRef"]["namespace"], each["pvcRef"]["name"]): each for each in volumes}
-    lines = []
+    families = []
+    labels = ("namespace", "persistentvolumeclaim")
     for metric, key, says in _METRICS:
-        values = [(*claim, each[key]) for claim, each in sorted(by_claim.items()) if key in each]
-        if values:
-            whole = f"kubelet_volume_stats_{metric}"
-            lines += [f"# HELP {whole} {says}", f"# TYPE {whole} gauge"]
-            lines += [
-                f'{whole}{{namespace="{space}",persistentvolumeclaim="{claim}"}} {value}'
-                for space, claim, value in values
-            ]
-    return "".join(f"{line}\n" for line in lines)
+        families.append(family := GaugeMetricFamily(f"kubelet_volume_stats_{metric}", says, labels=labels))
+        for claim, volume in sorted(by_claim.items()):
+            if key in volume:
+                family.add_metric(claim, volume[key])
+    return exposition(family for family in families if family.samples)
