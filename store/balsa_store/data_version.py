@@ -60,6 +60,6 @@ def common(peer_versions: Iterable[int]) -> int:
     return min([LATEST_VERSION, *peer_versions])
 
 
-def after_switch(current: int, wanted: int) -> int:
-    """Return the cluster's version after a command has asked for `wanted`. A version never goes down."""
-    return max(current, wanted)
+def raised(current: int, named: int) -> int:
+    """Return the version of a cluster or a peer after it has named a version. A version never goes down."""
+    return max(current, named)

@@ -11,10 +11,15 @@ from pathlib import Path
 import pytest
 
 STORE = Path(__file__).parents[2] / "store/balsa_store"
-# These have versions of their own: the formats of two files, and the pinned release of a library.
-OTHER_VERSIONS = ("raft/storage/record.py", "raft/storage/snapshot.py", "raft/core/adapter.py")
+# These have versions of their own: the formats of three files, and the pinned release of a library.
+OTHER_VERSIONS = (
+    "bbolt/pages.py",
+    "raft/storage/record.py",
+    "raft/storage/snapshot.py",
+    "raft/core/adapter.py",
+)
 A_VERSION = re.compile(r"(?i)(?<![a-z])version(?![a-z])")
-A_KEYS_VERSION = re.compile(r"(record|kv)\.version")
+SOMETHING_ELSE = re.compile(r"(record|kv|change)\.version|^kind ")  # the version of a key, or a kind of chunk
 
 
 @cache
@@ -40,7 +45,7 @@ def knows_data_versions(node: ast.AST) -> bool:
         case _:
             return False
     text = " ".join(map(ast.unparse, operands))
-    return "capability.since" in text or bool(A_VERSION.search(text) and not A_KEYS_VERSION.search(text))
+    return "capability.since" in text or bool(A_VERSION.search(text) and not SOMETHING_ELSE.search(text))
 
 
 def is_vague_name(node: ast.AST) -> bool:

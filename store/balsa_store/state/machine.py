@@ -322,7 +322,7 @@ class StoreMachine:
         return None
 
     def _switch_to(self, wanted: int) -> None:
-        version = data_version.after_switch(self.version, wanted)
+        version = data_version.raised(self.version, wanted)
         if not data_version.is_readable(version):
             raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
         if not self.has(data_version.LEASE_STAMPS) and data_version.LEASE_STAMPS.is_in(version):

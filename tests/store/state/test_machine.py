@@ -186,7 +186,7 @@ def test_a_chunk_of_leases_ends_at_the_limit_of_their_size():
 
 
 def test_stamps_are_not_agreed_before_the_switch_to_conditions(machine):
-    machine._raise_version(CONDITIONS_VERSION - 1)
+    machine._switch_to(CONDITIONS_VERSION - 1)
     assert not machine.leases.has_agreed_stamps
     (restored := new_machine()).restore(machine.snapshot().chunks())
     assert not restored.leases.has_agreed_stamps

@@ -26,7 +26,7 @@ from balsa_base.program.overload import stretched
 from balsa_base.program.ticks import IDLE_S, until_tick
 from balsa_base.transport import tls_layer
 from balsa_base.transport.tls_layer import common_name
-from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION, common, is_readable
+from balsa_store.data_version import LATEST_VERSION, PROTOCOL_VERSION, common, is_readable, raised
 from balsa_store.raft.codec import LENGTH, FrameReader, Message, decode, encode
 from balsa_store.raft.errors import ProtocolError
 from balsa_store.raft.interface import Member
@@ -167,7 +167,7 @@ class _Link(asyncio.Protocol):
         if self.peer is None:
             self.owner._introduce(self, message)
         elif message["type"] == "hello":
-            self.version = max(self.version, message["version"])
+            self.version = raised(self.version, message["version"])
         elif message["type"] == "verdict":
             pass  # a late verdict changes nothing on an established connection
         elif message["type"] == "ping":

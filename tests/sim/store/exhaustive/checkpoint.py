@@ -51,7 +51,7 @@ def _handlers(kind: type) -> tuple[_Saver, Callable | None] | None:
         return lambda value: (tuple(value), ()), _restore_set
     if issubclass(kind, io.BytesIO):
         return lambda value: (value.tell(), ()), kind.seek
-    return _handlers_of_own(kind) if kind.__module__.startswith(("store.", "tests.")) else None
+    return _handlers_of_own(kind) if kind.__module__.startswith(("balsa_store.", "tests.")) else None
 
 
 def _handlers_of_own(kind: type) -> tuple[_Saver, Callable] | None:

@@ -350,7 +350,7 @@ def _flatten(value: object, found: list, seen: set[int]) -> None:
         parts = [
             each.cell_contents for each in value.__closure__ or () if isinstance(each.cell_contents, _PLAIN)
         ]
-    elif type(value).__module__.startswith(("store.", "tests.")) and id(value) not in seen:
+    elif type(value).__module__.startswith(("balsa_store.", "tests.")) and id(value) not in seen:
         seen.add(id(value))
         names = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
         parts = [getattr(value, each) for each in names if each not in _IGNORED_NAMES]

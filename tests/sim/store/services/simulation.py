@@ -203,7 +203,7 @@ class Services(Simulation):
 
 
 def _draw_bounds(rng: random.Random) -> None:
-    modules = [each for name, each in sorted(sys.modules.items()) if name.startswith("store.")]
+    modules = [each for name, each in sorted(sys.modules.items()) if name.startswith("balsa_store.")]
     for name, values in _BOUNDS.items():
         having, value = [each for each in modules if hasattr(each, name)], rng.choice(values)
         assert having, f"the product has no bound {name}"
