@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from balsa_base.program.flags import RedactingParser
+from balsa_base.program import go_flags
 from balsa_base.program.process import FatalError
 from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
 from balsa_store.cli import credentials, snapshot_download
@@ -49,7 +49,7 @@ def main(argv: list[str]) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = RedactingParser(prog="balsa store snapshot", description=_TEXT)
+    parser = go_flags.Parser(prog="balsa store snapshot", description=_TEXT)
     commands = parser.add_subparsers(required=True)
     save = commands.add_parser("save", help="save the state of a member to a file")
     save.add_argument("file", type=Path, help="path of the snapshot")

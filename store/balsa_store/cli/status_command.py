@@ -15,8 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from balsa_base.program import output
-from balsa_base.program.flags import RedactingParser
+from balsa_base.program import go_flags, output
 from balsa_base.program.overload import stretched
 from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
@@ -43,7 +42,7 @@ def main(argv: list[str]) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = RedactingParser(prog="balsa store status", description=_TEXT)
+    parser = go_flags.Parser(prog="balsa store status", description=_TEXT)
     credentials.add_flags(parser, _TIMEOUT_S)
     parser.add_argument("--no-cluster", action="store_true", help="ask only the members in --endpoints")
     output.add_flag(parser, "table")

@@ -255,3 +255,11 @@ def test_save_does_not_repeat_another_reset_connection(
     argv = ["save", f"{tmp_path}/file", f"--endpoints={scheme}://127.0.0.1:1"]
     assert snapshot_command.main([*argv, f"--cacert={tls.ca}"] if has_ca else argv) == 1
     assert capsys.readouterr().err == f"error: {scheme}://127.0.0.1:1: reset\n"
+
+
+def test_the_flags_are_read_as_by_the_other_store_commands() -> None:
+    words = ["save", "--insecure-transport=false", "--password", "-x", "file", "--up-to-damage=true"]
+    args = snapshot_command._parser().parse_args(words)
+    assert (args.file, args.password) == (Path("file"), "-x")
+    assert args.up_to_damage
+    assert not args.insecure_transport

@@ -90,13 +90,10 @@ def with_store_action_first(words: list[str]) -> list[str]:
 
 def store_command_position(words: Sequence[str]) -> int | None:
     """Return the position of the first word that asks for help, or is neither a flag nor the value of one."""
-    awaits_value = False
-    for position, word in enumerate(words):
-        if word in HELP_FLAGS or not (word.startswith("-") or awaits_value):
-            return position
-        has_value = "=" in word or (not word.startswith("--") and len(word) > 2)
-        awaits_value = word.startswith("-") and not has_value and word not in _STORE_SWITCHES
-    return None
+    from balsa_base.program import go_flags
+
+    first = go_flags.first_word(words, _STORE_SWITCHES)
+    return next((position for position, word in enumerate(words[:first]) if word in HELP_FLAGS), first)
 
 
 def for_store_command(program: str, name: str, known: Iterable[str]) -> str:

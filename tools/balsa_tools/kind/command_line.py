@@ -1,23 +1,18 @@
-"""kind's commands and flags, parsed by the rules of Go's cobra and pflag, and refused in their words. Pure.
-
-argparse differs where scripts notice: here a command's flag may stand before the command, a value may begin with a
-dash, and a switch takes `=false`.
-"""
+"""kind's commands and flags, parsed by the rules of Go's cobra and pflag, and refused in their words. Pure."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from balsa_base.encodings import durations
+from balsa_base.program import go_flags
 from balsa_launcher.errors import ClusterError
 
 DEFAULT_NAME = "kind"
-_BOOLEANS = dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True)
-_BOOLEANS |= dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,16 +168,19 @@ def parse(words: Sequence[str]) -> Invocation:
     found, rest = find(words)
     if found.command is ROOT and (at := _first_word(ROOT, rest)) is not None:
         raise ClusterError(_no_args(found.path, rest[at:]))
+    flags = {name: flag for flag in found.command.flags for name in str(flag).split(", ")}
     remaining = iter(rest)
-    for word in remaining:
-        if word == "--":
-            found.arguments += remaining
-        elif word.startswith("--"):
-            _parse_long_flag(found, word, remaining)
-        elif word.startswith("-") and word != "-":
-            _short_flags(found, word[1:], remaining)
-        else:
-            found.arguments.append(word)
+    try:
+        for name, text in go_flags.read(
+            remaining, {name: flag.type != "bool" for name, flag in flags.items()}
+        ):
+            if name is None:
+                found.arguments.append(text)
+            elif name != "--":
+                _store_flag_value(found, flags[name], text)
+    except go_flags.BadFlag as error:
+        raise ClusterError(str(error)) from None
+    found.arguments += remaining
     if not found.flags.get("help") and (why := found.command.check(found.path, found.arguments)):
         raise ClusterError(why)
     return found
@@ -206,51 +204,8 @@ def is_quiet(words: Sequence[str]) -> bool:
 
 
 def _first_word(command: Command, words: Sequence[str]) -> int | None:
-    """Return the position of the first word that is no flag or value. An unknown flag is taken to have a value."""
     switches = {name for each in command.flags if each.type == "bool" for name in str(each).split(", ")}
-    is_value = False
-    for at, word in enumerate(words):
-        if is_value:
-            is_value = False
-        elif word == "--":
-            break
-        elif word.startswith("-"):
-            is_value = "=" not in word and (word.startswith("--") or len(word) == 2) and word not in switches
-        elif word:
-            return at
-    return None
-
-
-def _parse_long_flag(found: Invocation, word: str, remaining: Iterator[str]) -> None:
-    name, equals, text = word[2:].partition("=")
-    if name[:1] in ("", "-"):
-        raise ClusterError(f"bad flag syntax: {word}")
-    if (flag := next((each for each in found.command.flags if each.name == name), None)) is None:
-        raise ClusterError(f"unknown flag: --{name}")
-    if not equals:
-        text = "true" if flag.type == "bool" else _next_value(remaining, word)
-    _store_flag_value(found, flag, text)
-
-
-def _short_flags(found: Invocation, letters: str, remaining: Iterator[str]) -> None:
-    """Parse flags of one letter, such as -qv3. The first that takes a value gets the rest of the word."""
-    while letters:
-        letter, rest, where = letters[0], letters[1:], f"'{letters[0]}' in -{letters}"
-        if (flag := next((each for each in found.command.flags if each.short == letter), None)) is None:
-            raise ClusterError(f"unknown shorthand flag: {where}")
-        if rest.startswith("=") and rest[1:]:
-            text, letters = rest[1:], ""
-        elif flag.type == "bool":
-            text, letters = "true", rest
-        else:
-            text, letters = rest or _next_value(remaining, where), ""
-        _store_flag_value(found, flag, text)
-
-
-def _next_value(remaining: Iterator[str], where: str) -> str:
-    if (text := next(remaining, None)) is None:
-        raise ClusterError(f"flag needs an argument: {where}")
-    return text
+    return go_flags.first_word(words, switches)
 
 
 def _store_flag_value(found: Invocation, flag: Flag, text: str) -> None:
@@ -265,10 +220,10 @@ def _convert(type_name: str, text: str) -> Any:
     """Convert a flag's text to a value of the pflag type `type_name`, such as "bool" or "duration". Raises
     ValueError."""
     match type_name:
-        case "bool" if text not in _BOOLEANS:
+        case "bool" if text not in go_flags.BOOLEANS:
             raise ValueError(f"strconv.ParseBool: parsing {quoted(text)}: invalid syntax")
         case "bool":
-            return _BOOLEANS[text]
+            return go_flags.BOOLEANS[text]
         case "int32" if not re.fullmatch(r"[+-]?[0-9]+", text):
             raise ValueError(f"strconv.ParseInt: parsing {quoted(text)}: invalid syntax")
         case "duration":
