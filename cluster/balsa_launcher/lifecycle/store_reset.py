@@ -52,7 +52,7 @@ def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     if home.is_running():
         if not membership.survey(home, spec).dead_end:
             raise ClusterError(_NEEDLESS)
-        rescue(home, spec)
+        rescue(home, spec, progress)
         with progress.during("stopping"):
             stop.stop(home)
     lock = home.take_lock()
@@ -71,7 +71,7 @@ def replace_store(home: Home, spec: ClusterSpec, machine: StoreMachine, progress
     """Replace the store by one with this state, and leave the cluster stopped. The new revision is above every
     revision of the old members that can still be read. Raises ClusterError."""
     if home.is_running():
-        rescue(home, spec)
+        rescue(home, spec, progress)
         with progress.during("stopping"):
             stop.stop(home)
     lock = home.take_lock()
@@ -116,7 +116,7 @@ def newest_member(home: Home, spec: ClusterSpec) -> str | None:
     return newest.name if newest else None
 
 
-def rescue(home: Home, spec: ClusterSpec) -> None:
+def rescue(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     """Save the data of the members that run without their files, since it ends with them. Raises ClusterError."""
     rows = health.processes(home)
     running = (row["name"] for row in health.store_rows(rows) if row["pid"])
@@ -128,15 +128,19 @@ def rescue(home: Home, spec: ClusterSpec) -> None:
     for name in wiped:
         # The member needs this directory for its temporary files.
         (home.stores / name).mkdir(mode=0o700, parents=True, exist_ok=True)
+        file = store_members.rescued(home, name)
         access = replace(StoreAccess.of(home, spec).as_etcdctl(), endpoints=spec.store_members()[name])
         try:
             blobs = snapshot_download.download(access, _RESCUE_TIMEOUT_S)
-            snapshot_file.save(store_members.rescued(home, name), blobs, is_committed=True)
+            kept = snapshot_file.save(file, blobs, is_committed=True)
         except snapshot_download.FAILURES as error:
             raise ClusterError(
                 f"the data of {name} is only in its memory, and cannot be saved ({error}); nothing was changed. To "
                 f"continue without that data, run `balsa kill {name}` first"
             ) from error
+        progress.say(f"the data of {name} was only in its memory, and is saved in {file}")
+        if kept:
+            progress.say(f"the previous file may hold more than this one, and is now {kept}")
 
 
 def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMachine:

@@ -196,7 +196,9 @@ def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch)
     monkeypatch.setattr(
         "balsa_store.backup.snapshot_file.save", lambda path, *_, **__: saved.append(str(path))
     )
-    assert "stopped the cluster" in store.balsa("down")
+    output = store.balsa("down")
+    assert "stopped the cluster" in output
+    assert f"is saved in {saved[0]}" in output
     assert saved == [str(store.home.stores / "store-2.rescued")]
 
 

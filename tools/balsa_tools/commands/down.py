@@ -110,7 +110,7 @@ def _rescue_members(home: Home) -> None:
     from balsa_launcher.lifecycle import store_reset
 
     try:
-        store_reset.rescue(home, spec)
+        store_reset.rescue(home, spec, Progress(sys.stdout, time.monotonic(), as_typed))
     except ClusterError:
         if store_members.loss(home, spec):
             raise
