@@ -73,7 +73,8 @@ class OwnData:
     def _run(self, work: Callable[[library.StoreClient], Awaitable[None]]) -> bool:
         """Do the work, and return True. Return False for a stopped cluster, and for one on an existing etcd, where
         the other keys belong to other people."""
-        variables, home = self._cluster._balsa.store_variables(), self._cluster._balsa.home
+        variables = self._cluster._balsa.store_variables()
+        home = self._cluster._balsa.home
         has_own_store = Path(variables.get("ETCDCTL_CERT", "")).is_relative_to(home)
         if not (has_own_store and (home / "control.sock").exists()):
             return False
@@ -94,7 +95,8 @@ class OwnData:
             left = await client.lease_time_to_live(id, keys=True)
             if not self._has_reserved(left.keys):
                 self._leases[id] = _Lease(left.granted_ttl_s, time.monotonic() + left.ttl_s)
-        revision, is_enabled = await client.auth.revision(), await client.auth.is_enabled()
+        revision = await client.auth.revision()
+        is_enabled = await client.auth.is_enabled()
         if (revision, is_enabled) != (self._accounts.revision, self._accounts.is_enabled):
             users = {name: await client.auth.user_roles(name) for name in await client.auth.users()}
             roles = {name: await client.auth.permissions(name) for name in await client.auth.roles()}
@@ -158,7 +160,8 @@ class OwnData:
         wanted.revision = await auth.revision()
 
     async def _restore_roles(self, auth: Auth) -> None:
-        wanted, present = self._accounts.roles, await auth.roles()
+        wanted = self._accounts.roles
+        present = await auth.roles()
         for name in set(present) - wanted.keys():
             if (
                 name != "root" or not self._accounts.is_enabled
@@ -168,13 +171,16 @@ class OwnData:
             if name not in present:
                 await auth.add_role(name)
             granted = await auth.permissions(name)
-            for permission in (each for each in granted if each not in permissions):
-                await auth.revoke_permission(name, permission)
-            for permission in (each for each in permissions if each not in granted):
-                await auth.grant_permission(name, permission)
+            for permission in granted:
+                if permission not in permissions:
+                    await auth.revoke_permission(name, permission)
+            for permission in permissions:
+                if permission not in granted:
+                    await auth.grant_permission(name, permission)
 
     async def _restore_users(self, auth: Auth) -> None:
-        wanted, present = self._accounts.users, await auth.users()
+        wanted = self._accounts.users
+        present = await auth.users()
         for name in set(present) - wanted.keys():
             await auth.delete_user(name)
         hashes = await self._password_hashes() if wanted else {}

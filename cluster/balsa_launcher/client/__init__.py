@@ -70,7 +70,8 @@ class ClusterClient:
 
     def change(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> tuple[int, str]:
         """Send a write to the API, and return the status and, if it is refused, the message. Raises `FAILURES`."""
-        url, data = f"{self.spec.server()}{path}", orjson.dumps(body) if body is not None else None
+        url = f"{self.spec.server()}{path}"
+        data = orjson.dumps(body) if body is not None else None
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         status, answer = request(method, url, self.api_context, data, {"Content-Type": kind})
         return status, "" if status < 400 else str(orjson.loads(answer).get("message", ""))
@@ -124,7 +125,8 @@ class Refused(ClusterError):
 
     def __init__(self, status: int, message: str, resource: str = "") -> None:
         super().__init__(message)
-        self.status, self.resource = status, resource
+        self.status = status
+        self.resource = resource
 
 
 class ApiClient:

@@ -93,13 +93,15 @@ def _drain(client: ClusterClient, name: str, progress: Progress) -> bool:
 
 def _delete_volumes(client: ClusterClient, node: str) -> None:
     """Delete the node's local volumes while its agent still runs, which removes their data."""
-    volumes = [each for each in _items(client, "/api/v1/persistentvolumes") if _host_of_volume(each) == node]
+    volumes = [
+        volume for volume in _items(client, "/api/v1/persistentvolumes") if _host_of_volume(volume) == node
+    ]
     for volume in volumes:
         if claim := volume["spec"].get("claimRef"):
             _delete_claim(client, claim, volume["metadata"]["name"])
         _delete(client, f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
     for _ in Polls(VOLUME_TIMEOUT_S, POLL_INTERVAL_S):
-        if not any(_host_of_volume(each) == node for each in _items(client, "/api/v1/persistentvolumes")):
+        if not any(_host_of_volume(volume) == node for volume in _items(client, "/api/v1/persistentvolumes")):
             return
 
 
@@ -152,15 +154,15 @@ def _forget(home: Home, client: ClusterClient, name: str, delete_volumes: bool, 
 def _keep_data(home: Home, name: str, folders: tuple[str, ...]) -> Path | None:
     """Move those `folders` of a removed node that contain data to a backup directory, and return that
     directory, or None if they have none. The node may have got volumes since the command checked for them."""
-    found = [each for folder in folders if _has_files(each := home.nodes / name / folder)]
+    with_data = [path for folder in folders if _has_files(path := home.nodes / name / folder)]
     places = (
         home.nodes / _REMOVED / (name if number == 1 else f"{name}.{number}") for number in itertools.count(1)
     )
-    kept = next(place for place in places if not any((place / each.name).exists() for each in found))
-    for each in found:
+    kept = next(place for place in places if not any((place / path.name).exists() for path in with_data))
+    for path in with_data:
         kept.mkdir(mode=0o700, parents=True, exist_ok=True)
-        each.rename(kept / each.name)
-    return kept if found else None
+        path.rename(kept / path.name)
+    return kept if with_data else None
 
 
 def _has_files(directory: Path) -> bool:
@@ -169,8 +171,8 @@ def _has_files(directory: Path) -> bool:
     """
     closed: list[OSError] = []
     for folder, _, names in os.walk(directory, onerror=closed.append) if directory.is_dir() else ():
-        files = {Path(folder, each) for each in names} - {directory / each[1:] for each in SYSTEM}
-        if any(each.lstat().st_size for each in files):
+        files = {Path(folder, name) for name in names} - {directory / name[1:] for name in SYSTEM}
+        if any(file.lstat().st_size for file in files):
             return True
     return bool(closed)
 
@@ -190,5 +192,5 @@ def _items(client: ClusterClient, path: str) -> list[Object]:
     answer, reason = client.api(path)
     if answer is None:
         raise ClusterError(f"the apiserver does not list what is on the node: {reason}")
-    found: list[Object] = answer["items"]
-    return found
+    items: list[Object] = answer["items"]
+    return items

@@ -55,18 +55,20 @@ class OwnData:
         """Describe the data, as in "3 own keys, 1 lease and 2 users". Return "" if there is none."""
         parts: dict[str, list[Any]] = {"own key": self.records, "lease": self.leases}
         parts |= {"user": self.auth.users, "role": self.auth.roles}
-        found = [counted(len(items), noun) for noun, items in parts.items() if items]
-        return join_with_and(found) if found else ""
+        counts = [counted(len(items), noun) for noun, items in parts.items() if items]
+        return join_with_and(counts) if counts else ""
 
     def keep(self, ranges: list[Range], reason: str = "") -> None:
         """Drop the keys outside `ranges`, as `drop` does."""
-        self.drop({each.key for each in self.records if not own_keys.contains(ranges, each.key)}, reason)
+        self.drop(
+            {record.key for record in self.records if not own_keys.contains(ranges, record.key)}, reason
+        )
 
     def drop(self, keys: Set[bytes], reason: str = "") -> None:
         """Drop these keys, and the leases without keys. With a `reason`, name the keys in `left_out`."""
-        self.records = [each for each in self.records if each.key not in keys]
-        used = {each.lease for each in self.records}
-        self.leases = [each for each in self.leases if each.id in used]
+        self.records = [record for record in self.records if record.key not in keys]
+        used = {record.lease for record in self.records}
+        self.leases = [lease for lease in self.leases if lease.id in used]
         if keys and reason:
             self.left_out.append(f"{counted(len(keys), 'own key')} {reason}: {own_keys.named(keys)}")
 
@@ -77,11 +79,11 @@ class OwnData:
             QUOTA_BYTES,  # `balsa save` does without this slow import.
         )
 
-        size_bytes = sum(RECORD_OVERHEAD_BYTES + len(each.key) + len(each.value) for each in new)
+        size_bytes = sum(RECORD_OVERHEAD_BYTES + len(record.key) + len(record.value) for record in new)
         quota_bytes = quota_bytes or QUOTA_BYTES
         if 0 < quota_bytes < used_bytes + size_bytes * _QUOTA_MARGIN:
             reason = f"of {mib(size_bytes)}, which would fill the new store's quota of {mib(quota_bytes)}"
-            self.drop({each.key for each in new}, reason)
+            self.drop({record.key for record in new}, reason)
             return []
         return new
 
@@ -119,13 +121,16 @@ async def _read_keys(client: StoreClient, spec: ClusterSpec, revision: int) -> O
     probe = f"{spec.etcd_prefix}/".encode()  # Every user of a cluster's store may read this key.
     data = OwnData(revision or (await client.range(probe, count_only=True)).revision)
     ranges = await _own_ranges(client, spec, data.left_out)
-    found = [each async for each in scan(client, ranges, data.revision)]
-    data.leases = await _read_leases(client, {each.lease for each in found} - {0})
-    alive = {0, *(each.id for each in data.leases)}  # A lease may have expired since, together with its keys.
+    kvs = [kv async for kv in scan(client, ranges, data.revision)]
+    data.leases = await _read_leases(client, {kv.lease for kv in kvs} - {0})
+    alive = {
+        0,
+        *(lease.id for lease in data.leases),
+    }  # A lease may have expired since, together with its keys.
     data.records = [
-        Record(each.key, each.value, each.create_revision, each.mod_revision, each.version, each.lease)
-        for each in found
-        if each.lease in alive
+        Record(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
+        for kv in kvs
+        if kv.lease in alive
     ]
     return data
 
@@ -145,8 +150,8 @@ async def scan(
     """Yield the keys in `ranges`. The options are those of a range request. Raises StoreError."""
     for start, end in ranges:
         async for page in pages.read(client, start, end or b"\0", revision, **options):
-            for each in page.kvs:
-                yield each
+            for kv in page.kvs:
+                yield kv
 
 
 async def permitted(client: StoreClient, user: str, *kinds: str) -> list[Range]:
@@ -155,14 +160,18 @@ async def permitted(client: StoreClient, user: str, *kinds: str) -> list[Range]:
         return own_keys.EVERYTHING
     if ROOT in (roles := await client.auth.user_roles(user)):
         return own_keys.EVERYTHING
-    permissions = [each for role in roles for each in await client.auth.permissions(role)]
-    ranges = (key_range(each.key, each.range_end) for each in permissions if each.type in kinds)
+    permissions = [permission for role in roles for permission in await client.auth.permissions(role)]
+    ranges = (
+        key_range(permission.key, permission.range_end)
+        for permission in permissions
+        if permission.type in kinds
+    )
     return merge((start or own_keys.FIRST_KEY, end) for start, end in ranges)
 
 
 async def other_clusters(client: StoreClient, ranges: Iterable[Range]) -> list[str]:
     """Return the prefixes of the Kubernetes clusters that have keys in `ranges`. Raises StoreError."""
-    keys = [each.key async for each in scan(client, ranges, keys_only=True)]
+    keys = [kv.key async for kv in scan(client, ranges, keys_only=True)]
     return sorted(own_keys.cluster_prefixes(keys))
 
 
@@ -183,17 +192,18 @@ async def _own_ranges(client: StoreClient, spec: ClusterSpec, left_out: list[str
 
 async def _read_leases(client: StoreClient, ids: set[int]) -> list[Lease]:
     """Return those of the leases that have not expired."""
-    waiting, found = iter(ids), []
+    waiting = iter(ids)
+    leases: list[Lease] = []
 
     async def read_some() -> None:
         for lease in waiting:
             answer = await client.lease_time_to_live(lease)
             if answer.ttl_s >= 0 and answer.granted_ttl_s > 0:
                 remaining_s = max(answer.ttl_s, 1) if answer.granted_ttl_s > _SHORT_LEASE_S else 0
-                found.append(Lease(lease, answer.granted_ttl_s, remaining_s=remaining_s))
+                leases.append(Lease(lease, answer.granted_ttl_s, remaining_s=remaining_s))
 
     await asyncio.gather(*(read_some() for _ in range(_PARALLEL_LEASES)))
-    return sorted(found, key=lambda each: each.id)
+    return sorted(leases, key=lambda lease: lease.id)
 
 
 def _read_accounts(access: StoreAccess, home: Home) -> AuthState:
@@ -211,13 +221,16 @@ def new_store(data: OwnData, objects: Mapping[bytes, bytes], revision: int) -> S
     The user's keys keep their revisions and versions, so locks keep their order and fencing tokens stay valid.
     """
     machine = etcd_restore.of_values(objects, max(revision, data.revision))
-    index, latest = machine.store.index, machine.store.revision
-    written = (each.plain() for each in map(index.current, objects) if each is not None)
-    records = sorted([*written, *data.records], key=lambda each: each.key)
-    machine.leases = LeaseTable.load(Lease(each.id, each.ttl_s, 0, each.remaining_s) for each in data.leases)
+    index = machine.store.index
+    latest = machine.store.revision
+    written = (entry.plain() for entry in map(index.current, objects) if entry is not None)
+    records = sorted([*written, *data.records], key=lambda record: record.key)
+    machine.leases = LeaseTable.load(
+        Lease(lease.id, lease.ttl_s, 0, lease.remaining_s) for lease in data.leases
+    )
     machine.store = rebuild(latest, latest, records, (), machine.leases)
-    for each in data.records:
-        if each.lease:
-            machine.leases.attach(each.lease, each.key)
+    for record in data.records:
+        if record.lease:
+            machine.leases.attach(record.lease, record.key)
     machine.auth = AuthTable(data.auth)
     return machine

@@ -76,6 +76,6 @@ def _restored(home: Home) -> list[Path]:
         if home.spec.exists() or home.pki.exists():
             return []
         members = sorted(filter(store_members.has_data, home.stores.glob("store-*")))
-        return [] if any((each / "member" / "wal").exists() for each in members) else members
+        return [] if any((member / "member" / "wal").exists() for member in members) else members
     except OSError:  # `balsa up` reports a directory that it cannot read.
         return []

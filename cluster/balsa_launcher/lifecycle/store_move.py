@@ -100,10 +100,10 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
 def _report(moved: _Moved, progress: Progress) -> None:
     if summary := moved.own.summary():
         progress.say(f"also moved {summary}; their clients must now use the store that `balsa env` names")
-    for each in moved.own.left_out:
-        progress.warn(f"not moved: {each}")
-    for each in moved.warnings:
-        progress.warn(each)
+    for what in moved.own.left_out:
+        progress.warn(f"not moved: {what}")
+    for warning in moved.warnings:
+        progress.warn(warning)
     if moved.behind:
         progress.warn(
             f"the etcd's revision is {moved.behind:,} below the previous one, so resourceVersions have fallen; "
@@ -170,7 +170,8 @@ def _only_in_earlier_store(home: Home, spec: ClusterSpec, own: OwnData) -> list[
         machine = store_reset.newest_state(home, spec)
     except (OSError, StorageError, Damaged):  # The files are set aside in any case.
         return []
-    reserved, moved = own_keys.of_cluster(), {each.key for each in own.records}
+    reserved = own_keys.of_cluster()
+    moved = {record.key for record in own.records}
     earlier = machine.store.index.live_keys(b"", TO_THE_END) if machine else ()
     return [key for key in earlier if key not in moved and not own_keys.contains(reserved, key)]
 
@@ -181,7 +182,8 @@ def _move_to_etcd(home: Home, before: ClusterSpec, after: ClusterSpec, progress:
             warnings.extend(await own_data_move.write(client, after, own))
 
     warnings: list[str] = []
-    source, target = StoreAccess.of(home, before), StoreAccess.of(home, after)
+    source = StoreAccess.of(home, before)
+    target = StoreAccess.of(home, after)
     with running_members(home, before), progress.during("moving"):
         own = OwnData() if _is_same_etcd(home, before, after) else asyncio.run(own_data.read(home, before))
         count, behind = asyncio.run(_copy(source, target, write_own_data))
@@ -200,7 +202,7 @@ def _is_same_etcd(home: Home, before: ClusterSpec, after: ClusterSpec) -> bool:
             marks = (await client.range(f"{before.etcd_prefix}{etcd.MARK_SUFFIX}".encode())).kvs
         return (await client.status()).cluster_id, marks
 
-    source, target = (etcd.ask(own_data.plain_access(home, each), identity) for each in (before, after))
+    source, target = (etcd.ask(own_data.plain_access(home, spec), identity) for spec in (before, after))
     return source == target
 
 
@@ -232,7 +234,7 @@ async def _claim_target(client: StoreClient, home: Home, spec: ClusterSpec) -> N
     the copy would delete objects written there since the last move, and StoreError."""
     await etcd.claim(client, home, spec, may_take=True, for_move=True)
     marks = await client.txn(success=[Op.range(etcd.MARK), Op.range(etcd.MOVING)])
-    (mark,), moving = (each.kvs for each in marks.responses)  # type: ignore[union-attr]
+    (mark,), moving = (response.kvs for response in marks.responses)  # type: ignore[union-attr]
     newer = await client.range(
         keys.ROOT, END, limit=1, keys_only=True, min_mod_revision=mark.mod_revision + 1
     )
@@ -273,8 +275,11 @@ def _found_store(home: Home, spec: ClusterSpec, own: OwnData) -> None:
 @contextmanager
 def running_members(home: Home, spec: ClusterSpec) -> Iterator[None]:
     """Run the members of Balsa's own store, if the specification has any, for the duration of the block."""
-    members = [each for each in plan.preview(spec, home) if each.component == "store"]
-    pids = [fork.start("store", each.argv, home.log_of(each.name), (), title=each.name) for each in members]
+    members = [process for process in plan.preview(spec, home) if process.component == "store"]
+    pids = [
+        fork.start("store", process.argv, home.log_of(process.name), (), title=process.name)
+        for process in members
+    ]
     try:
         yield
     finally:
@@ -295,7 +300,8 @@ async def _copy(
             success=[Op.put(etcd.MOVING, b""), Op.delete(keys.ROOT, END), Op.delete(migration.MARKER)]
         )
         behind = await _raise_revision(new, marker.revision)
-        leases, count = {0: 0}, 0
+        leases = {0: 0}
+        count = 0
         async for page in pages.read(old, keys.ROOT, END, marker.revision, PAGE):
             count += await _write(old, new, page.kvs, leases)
         await _write(old, new, marker.kvs, leases)  # copied last: API servers read no history before it
@@ -332,10 +338,10 @@ async def _write(old: StoreClient, new: StoreClient, kvs: list[KeyValue], leases
     """Copy keys to the new store and return how many were written. Keys with leases, such as Events, get new leases
     for the time that they have left.
     """
-    for lease in {each.lease for each in kvs} - leases.keys():
+    for lease in {kv.lease for kv in kvs} - leases.keys():
         if (left_s := (await old.lease_time_to_live(lease)).ttl_s) > 0:
             leases[lease] = (await new.lease_grant(left_s + int(TIMEOUT_S))).id
-    alive = [each for each in kvs if each.lease in leases and not each.key.startswith(API_SERVERS)]
+    alive = [kv for kv in kvs if kv.lease in leases and not kv.key.startswith(API_SERVERS)]
     for batch in migration.batches(alive):
-        await new.txn(success=[Op.put(each.key, each.value, leases[each.lease]) for each in batch])
+        await new.txn(success=[Op.put(kv.key, kv.value, leases[kv.lease]) for kv in batch])
     return len(alive)

@@ -121,7 +121,7 @@ def rescue(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     rows = health.processes(home)
     running = (row["name"] for row in health.store_rows(rows) if row["pid"])
     wiped = [name for name in running if not store_members.has_data(home.stores / name)]
-    if away := absences.describe(each for each in absences.find(rows) if each.name in wiped):
+    if away := absences.describe(absence for absence in absences.find(rows) if absence.name in wiped):
         raise ClusterError(
             f"a member's data is only in its memory, and cannot be saved; nothing was changed. {away}"
         )
@@ -165,9 +165,9 @@ def _most_up_to_date(copies: list[_Copy]) -> _Copy | None:
     A copy that lacks a committed revision of another is left out first. It may be from before an earlier reset or
     restore, at which the terms began again.
     """
-    committed = max((each.committed_revision for each in copies), default=0)
-    complete = (each for each in copies if each.machine.store.revision >= committed)
-    return max(complete, key=lambda each: (each.last_entry, each.machine.store.revision), default=None)
+    committed = max((copy.committed_revision for copy in copies), default=0)
+    complete = (copy for copy in copies if copy.machine.store.revision >= committed)
+    return max(complete, key=lambda copy: (copy.last_entry, copy.machine.store.revision), default=None)
 
 
 def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
@@ -184,8 +184,8 @@ def _read_copy(directory: Path, urls: Mapping[str, str]) -> _Copy:
     machine, status, committed_revision, committed_members, _ = recovery.read(directory)
     # A voter counts until its removal is committed, which may be impossible without it.
     members = (*committed_members.sorted(), *status.members)
-    voters = (each for each in members if each.started and not each.is_learner)
-    has_wrong_urls = any(urls.get(each.name) not in each.peer_urls for each in voters)
+    voters = (member for member in members if member.started and not member.is_learner)
+    has_wrong_urls = any(urls.get(member.name) not in member.peer_urls for member in voters)
     last_entry = status.applied_term, status.applied_index
     return _Copy(directory.name, machine, last_entry, committed_revision, has_wrong_urls)
 

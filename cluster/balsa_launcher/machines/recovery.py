@@ -52,7 +52,7 @@ def reset(home: Home, progress: Progress) -> None:
     own = {act: partial(_with_lock, action, home, spec) for act, action in actions.items()}
     steps.Command(ClusterClient(home, spec), progress).run(plan.reset, own)
     progress.done("store reset")
-    if lost := ", ".join(each.name for each in spec.other_servers()):
+    if lost := ", ".join(server.name for server in spec.other_servers()):
         progress.say(f"this machine goes on without {lost}; what only they had written is lost")
 
 
@@ -60,9 +60,11 @@ def free_leases(home: Home) -> None:
     """After a cluster reset, delete the leader election Leases that processes of the lost machines hold, so
     that this machine's take over at once. A leader that was losing the store may have made its Lease last a
     minute. Raises ClusterError."""
-    api, own = ApiClient(KubeConfig.load(home.admin)), roster.load(home).servers[0].name
+    api = ApiClient(KubeConfig.load(home.admin))
+    own = roster.load(home).servers[0].name
     for lease in api.send("GET", _LEASES)["items"]:
-        holder, name = lease["spec"].get("holderIdentity") or "", lease["metadata"]["name"]
+        holder = lease["spec"].get("holderIdentity") or ""
+        name = lease["metadata"]["name"]
         if name in _OF_CONTROL_PLANE and own not in (holder, holder.partition("/")[0]):
             with suppress(Refused):  # this machine has taken it meanwhile
                 unchanged = {"resourceVersion": lease["metadata"]["resourceVersion"]}

@@ -52,7 +52,8 @@ class Connection:
     """What `connect` returns: `async with` gives a `Store`, and `with` a `BlockingStore`."""
 
     def __init__(self, given: Mapping[str, str], timeout_s: float) -> None:
-        self._given, self._timeout_s = given, timeout_s
+        self._given = given
+        self._timeout_s = timeout_s
 
     async def __aenter__(self) -> Store:
         store = await (stack := AsyncExitStack()).enter_async_context(self._open_store())
@@ -64,7 +65,8 @@ class Connection:
             await stack.aclose()
 
     def __enter__(self) -> BlockingStore:
-        loop, stack = _Loop(), ExitStack()
+        loop = _Loop()
+        stack = ExitStack()
         store = stack.enter_context(loop.within(self._open_store()))
         _blocks.append((self, threading.current_thread(), stack))
         return BlockingStore(store, loop)
@@ -75,8 +77,8 @@ class Connection:
 
     def _innermost(self, blocks: list[tuple[Connection, object, _Stack]], owner: object) -> _Stack | None:
         """Remove and return the stack of the block that this owner has opened last, or else that anybody has."""
-        own = [each for each in blocks.copy() if each[0] is self]
-        if not (candidates := [each for each in own if each[1] is owner] or own):
+        own = [block for block in blocks.copy() if block[0] is self]
+        if not (candidates := [block for block in own if block[1] is owner] or own):
             return None
         blocks.remove(candidates[-1])
         return candidates[-1][2]
@@ -143,9 +145,9 @@ class _RenewingContext(ssl.SSLContext):
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
         with suppress(OSError):  # the files are being replaced, and the last pair stays
-            if self._files and (found := self._files[0].read_bytes()) != self._loaded:
+            if self._files and (present := self._files[0].read_bytes()) != self._loaded:
                 # A failure would leave a context without a key, so another one tries first.
                 ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(*self._files, password=b"")
                 self.load_cert_chain(*self._files)
-                self._loaded = found
+                self._loaded = present
         return super().wrap_bio(*arguments, **options)

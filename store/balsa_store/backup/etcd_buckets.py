@@ -52,7 +52,7 @@ class EtcdView:
         self._compact_revision = machine.store.compact_revision
         self._released = machine.store.log.position(machine.store.compact_revision) == 0
         self._alarms = sorted(
-            each for each in machine.alarms if each != (0, "NONE")
+            alarm for alarm in machine.alarms if alarm != (0, "NONE")
         )  # bbolt has no empty key
         self._auth = machine.auth.dump()
         self._leases = sorted(
@@ -88,7 +88,7 @@ class EtcdView:
     def _meta(self) -> Iterator[Entry]:
         yield b"consistent_index", NUMBER.pack(self._status.applied_index)
         yield b"term", NUMBER.pack(self._status.applied_term)
-        voters = [each.id for each in self._status.members if not each.is_learner]
+        voters = [member.id for member in self._status.members if not member.is_learner]
         yield b"confState", orjson.dumps({"voters": voters, "auto_leave": False})
         if self._compact_revision:
             revision = REVISION.pack(self._compact_revision, b"_", 0)
@@ -98,7 +98,7 @@ class EtcdView:
 
     def _lease_entries(self) -> Iterator[list[Entry]]:
         for at in range(0, len(self._leases), BATCH):
-            yield [(_LEASE_ID.pack(each.id), _lease(each)) for each in self._leases[at : at + BATCH]]
+            yield [(_LEASE_ID.pack(lease.id), _lease(lease)) for lease in self._leases[at : at + BATCH]]
 
     def _key_entries(self) -> Iterator[list[Entry]]:
         if self._base is None:
@@ -106,7 +106,8 @@ class EtcdView:
             for piece in self._sorted_base():
                 self._base += piece
                 yield []
-        revision, sub = 0, 0
+        revision = 0
+        sub = 0
         batches = (self._base[at : at + BATCH] for at in range(0, len(self._base), BATCH))
         for records in batches:
             entries, revision, sub = _entries(records, revision, sub)
@@ -163,11 +164,11 @@ def _role(role: auth.Role) -> bytes:
         [
             message_field(
                 2,
-                number_field(1, PERMISSIONS.index(each.type))
-                + bytes_field(2, each.key)
-                + bytes_field(3, each.range_end),
+                number_field(1, PERMISSIONS.index(permission.type))
+                + bytes_field(2, permission.key)
+                + bytes_field(3, permission.range_end),
             )
-            for each in role.permissions
+            for permission in role.permissions
         ]
     )
 

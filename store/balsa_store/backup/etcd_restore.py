@@ -104,7 +104,7 @@ def bump_revision(machine: StoreMachine, by: int) -> None:
         raise Damaged(f"revision {old.revision} cannot be raised by {by}, because a revision has 63 bits")
     live = filter(None, map(old.index.current, old.index.live_keys(b"", TO_THE_END)))
     machine.store = rebuild(
-        old.revision + by, old.revision + by, (each.plain() for each in live), (), machine.leases
+        old.revision + by, old.revision + by, (entry.plain() for entry in live), (), machine.leases
     )
 
 

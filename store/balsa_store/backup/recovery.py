@@ -84,7 +84,8 @@ def _restore(remains: offline.Remains) -> Copy:
     if remains.snapshot is not None:
         machine.restore(remains.snapshots.chunks(remains.snapshot))
     log = remains.log()
-    (_, first, _), (_, last, last_term) = log[0], log[-1]
+    (_, first, _) = log[0]
+    (_, last, last_term) = log[-1]
     commit = min(max(remains.state.commit, first), last)
     _replay(log[1 : commit - first + 1], machine)
     committed_revision = machine.store.revision
@@ -116,8 +117,8 @@ def advice(data_dir: Path) -> str:
     )
 
 
-def advice_after(failure: BaseException | None, data_dir: Path) -> str:
-    """Return recovery advice for the user of a member that stopped with `failure`, or "" if its data is not the
+def advice_after(failure: BaseException | None, data_dir: Path) -> str | None:
+    """Return recovery advice for the user of a member that stopped with `failure`, or None if its data is not the
     cause.
     """
     match failure:
@@ -146,7 +147,7 @@ def advice_after(failure: BaseException | None, data_dir: Path) -> str:
                 f"Its data may be intact: check that this user can read and write everything in {data_dir}, "
                 "and start the member again. If the disk has failed, see docs/guides/store-recovery.md"
             )
-    return ""
+    return None
 
 
 def keep_stopped(data_dir: Path) -> None:

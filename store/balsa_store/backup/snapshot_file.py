@@ -64,7 +64,8 @@ def pieces(view: EtcdView) -> Iterator[tuple[bytes, int]]:
             piece = b"".join(waiting)
             digest.update(piece)
             remaining -= size
-            waiting, size = [], 0
+            waiting = []
+            size = 0
         yield piece, remaining
     piece = b"".join(waiting)
     digest.update(piece)

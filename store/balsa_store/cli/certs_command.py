@@ -13,8 +13,11 @@ from balsa_certs.ca import CertificateAuthority, KeyPair, as_pkcs8
 from balsa_certs.errors import CertsError
 from balsa_certs.files import PUBLIC_MODE, write_atomic
 
-CLIENT, CLIENT_PORT, PEER_PORT = "client", 2379, 2380
-USUAL_DAYS, MOST_DAYS = 365, 3650
+CLIENT = "client"
+CLIENT_PORT = 2379
+PEER_PORT = 2380
+USUAL_DAYS = 365
+MOST_DAYS = 3650
 _CLIENT_FILES = {"ca": "ca.crt", "cert": "tls.crt", "key": "tls.key"}
 
 _TEXT = """\
@@ -52,17 +55,17 @@ def main(argv: list[str]) -> int:
 
 
 def _member(text: str) -> tuple[str, str]:
-    found = re.fullmatch(r"([a-z0-9][a-z0-9-]*)=([a-zA-Z0-9][a-zA-Z0-9.-]*)", text)
-    if found is None or found[1] in (CLIENT, "root"):
+    match = re.fullmatch(r"([a-z0-9][a-z0-9-]*)=([a-zA-Z0-9][a-zA-Z0-9.-]*)", text)
+    if match is None or match[1] in (CLIENT, "root"):
         raise argparse.ArgumentTypeError(f"{text!r} is not NAME=HOST, such as m1=192.0.2.11")
-    return found[1], found[2]
+    return match[1], match[2]
 
 
 def _write(directory: Path, members: dict[str, str], lifetime: datetime.timedelta) -> None:
     """Write a CA, unless there is one, and each member's certificate. Raises CertsError, OSError."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     own = directory / "ca.crt", directory / "ca.key"
-    if not any(each.exists() for each in own):
+    if not any(path.exists() for path in own):
         CertificateAuthority.create("balsa-store-ca").write(*own)
     authority = CertificateAuthority.load(*own)
     pairs = {name: authority.issue_peer(name, [host], lifetime=lifetime) for name, host in members.items()}
@@ -75,8 +78,9 @@ def _write(directory: Path, members: dict[str, str], lifetime: datetime.timedelt
 
 
 def _command(name: str, members: dict[str, str]) -> str:
-    host, files = members[name], {"cert-file": "tls.crt", "key-file": "tls.key", "trusted-ca-file": "ca.crt"}
-    everyone = ",".join(f"{each}=https://{at}:{PEER_PORT}" for each, at in members.items())
+    host = members[name]
+    files = {"cert-file": "tls.crt", "key-file": "tls.key", "trusted-ca-file": "ca.crt"}
+    everyone = ",".join(f"{member}=https://{at}:{PEER_PORT}" for member, at in members.items())
     return " ".join(
         (
             f"balsa store --name={name} --data-dir=data --initial-cluster={everyone}",

@@ -71,8 +71,8 @@ def _parser() -> argparse.ArgumentParser:
     verify = commands.add_parser("verify", help="the same as status")
     verify.add_argument("file", type=Path, help="path of the snapshot")
     verify.set_defaults(command=_status)
-    for each in (status, verify):
-        each.add_argument(
+    for command in (status, verify):
+        command.add_argument(
             "--last-entry", action="store_true", help="also print the term and index of its last log entry"
         )
     restore = commands.add_parser("restore", help="create the data directory of a member of a new cluster")

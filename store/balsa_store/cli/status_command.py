@@ -50,7 +50,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 @dataclass(slots=True)
-class Found:
+class _Report:
     url: str
     status: StatusResponse | None = None
     failure: str = ""
@@ -58,17 +58,18 @@ class Found:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    found = await _survey(args)
-    members = [member for each in found for member in each.members]
-    names = {each.id: each.name for each in members}
-    at_url = {url: each.name for each in members for url in each.client_urls}
-    silent = [each for each in found if each.status is None]
-    for each in silent:
-        who = f"{at_url[each.url]} at " if each.url in at_url else ""
+    reports = await _survey(args)
+    members = [member for report in reports for member in report.members]
+    names = {report.id: report.name for report in members}
+    at_url = {url: report.name for report in members for url in report.client_urls}
+    silent = [report for report in reports if report.status is None]
+    for report in silent:
+        who = f"{at_url[report.url]} at " if report.url in at_url else ""
         print(
-            f"{who}{each.url} does not answer: {each.failure.removeprefix(f'{each.url}: ')}", file=sys.stderr
+            f"{who}{report.url} does not answer: {report.failure.removeprefix(f'{report.url}: ')}",
+            file=sys.stderr,
         )
-    answered = [(each.url, each.status) for each in found if each.status is not None]
+    answered = [(report.url, report.status) for report in reports if report.status is not None]
     if args.output in output.FOR_PROGRAMS:
         documents = [{"Endpoint": url, "Status": status_table.document(status)} for url, status in answered]
         output.print_document(documents, args.output, is_record=True)
@@ -80,36 +81,36 @@ async def _run(args: argparse.Namespace) -> int:
         ]
         # NAME comes last, so that the other columns stay where etcdctl has them.
         print(*status_table.lines((*columns, "NAME"), rows, status_table.ASCII), sep="\n", flush=True)
-        term, leader = max(((each.raft_term, each.leader) for _, each in answered), default=(0, 0))
-        if leader in names and all(at_url.get(each.url) != names[leader] for each in silent):
+        term, leader = max(((status.raft_term, status.leader) for _, status in answered), default=(0, 0))
+        if leader in names and all(at_url.get(report.url) != names[leader] for report in silent):
             print(f"{names[leader]} leads in term {term}", file=sys.stderr)
     for alarm in sorted({error for _, status in answered for error in status.errors}):
         if meaning := alarms.explained(alarm, names) or alarms.remedy(alarm):
             print(meaning, file=sys.stderr)
-    return int(len(answered) < len(found))
+    return int(len(answered) < len(reports))
 
 
-async def _survey(args: argparse.Namespace) -> list[Found]:
+async def _survey(args: argparse.Namespace) -> list[_Report]:
     """Fetch the status of the given endpoints, and then of all members that they list.
     Raises FatalError, CertsError, ValueError."""
     access = credentials.access(args)
     is_plain = not access.cacert and all(url.startswith("http://") for url in access.urls)
     timeout_s = stretched(etcdctl_flags.timeout_s(args))
     query = partial(_ask, None if is_plain else credentials.context(access), _login(access), timeout_s)
-    found = {each.url: each for each in await asyncio.gather(*map(query, access.urls))}
-    named = [url for member in max(found.values(), key=_progress).members for url in member.client_urls]
+    reports = {report.url: report for report in await asyncio.gather(*map(query, access.urls))}
+    named = [url for member in max(reports.values(), key=_progress).members for url in member.client_urls]
     if args.no_cluster or not named:
-        return list(found.values())
-    others = await asyncio.gather(*(query(url) for url in named if url not in found))
-    found |= {each.url: each for each in others}
-    return [found[url] for url in named]
+        return list(reports.values())
+    others = await asyncio.gather(*(query(url) for url in named if url not in reports))
+    reports |= {report.url: report for report in others}
+    return [reports[url] for url in named]
 
 
-def _progress(found: Found) -> int:
+def _progress(report: _Report) -> int:
     """Return a member's applied index, or -1 if it gave no status or member list. This ranks the lists, since a
     member that was cut off may know an older one.
     """
-    return found.status.raft_applied_index if found.status and found.members else -1
+    return report.status.raft_applied_index if report.status and report.members else -1
 
 
 def _login(access: Access) -> Login | None:
@@ -120,12 +121,12 @@ def _login(access: Access) -> Login | None:
     return access.login()
 
 
-async def _ask(tls: ssl.SSLContext | None, login: Login | None, timeout_s: float, url: str) -> Found:
-    found = Found(url)
+async def _ask(tls: ssl.SSLContext | None, login: Login | None, timeout_s: float, url: str) -> _Report:
+    report = _Report(url)
     async with StoreClient([url], tls, timeout_s, login=login) as client:
         try:
-            found.status = await client.status(url, timeout_s)
-            found.members = await client.members(url)
+            report.status = await client.status(url, timeout_s)
+            report.members = await client.members(url)
         except StoreError as error:
-            found.failure = str(error)
-    return found
+            report.failure = str(error)
+    return report

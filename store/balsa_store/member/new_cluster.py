@@ -49,7 +49,9 @@ def _force(data_dir: Path, name: str) -> None:
     aside. A member that is alone already stays as it is, so `--force-new-cluster` may be left in place.
     """
     copy = recovery.read(data_dir)
-    machine, status, members = copy.machine, copy.status, copy.committed_members.members
+    machine = copy.machine
+    status = copy.status
+    members = copy.committed_members.members
     if status.name and status.name != name:
         raise FatalError(f"{data_dir} belongs to member {status.name!r}, not to {name!r}")
     if status.name:
@@ -69,7 +71,7 @@ def _force(data_dir: Path, name: str) -> None:
             _write(RaftConfig(name, draft, {name: own.peer_urls}, secrets.token_hex(8)), copy)
             new_members.publish(draft / "member", data_dir / _READY)
         places = (data_dir / f"member.former-{number}" for number in itertools.count(1))
-        kept = (data_dir / "member").rename(next(each for each in places if not each.exists()))
+        kept = (data_dir / "member").rename(next(place for place in places if not place.exists()))
     finally:
         os.close(lock)
     _log.warning("made a new cluster of this member", revision=machine.store.revision, previous_data=kept)

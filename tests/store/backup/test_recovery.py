@@ -168,7 +168,7 @@ async def test_a_directory_that_is_none(tmp_path: Path, capsys: pytest.CaptureFi
     ids=["diverged", "entries lost", "not its data"],
 )
 def test_what_to_do_after_a_member_has_failed(failure: Exception, advice: str) -> None:
-    assert recovery.advice_after(failure, Path("/data"))[: len(advice) or None] == advice
+    assert (recovery.advice_after(failure, Path("/data")) or "")[: len(advice) or None] == advice
 
 
 async def test_a_stopped_members_log_is_replayed_only_beyond_its_snapshot(

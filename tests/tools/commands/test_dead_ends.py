@@ -198,7 +198,7 @@ def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch)
     )
     output = store.balsa("down")
     assert "stopped the cluster" in output
-    assert f"is saved in {saved[0]}" in output
+    assert "is saved in HOME/store/store-2.rescued" in output
     assert saved == [str(store.home.stores / "store-2.rescued")]
 
 

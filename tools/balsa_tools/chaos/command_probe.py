@@ -38,7 +38,9 @@ class _Command:
     """Runs a command in a process group of its own, of which nothing outlives the run."""
 
     def __init__(self, argv: list[str], environment: dict[str, str], mask: Masking) -> None:
-        self._argv, self._environment, self._mask = argv, environment, mask
+        self._argv = argv
+        self._environment = environment
+        self._mask = mask
         self._timeout_s: float | None = None
 
     async def __call__(self) -> str:

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from http import HTTPStatus
+from itertools import chain
 
 from balsa_base.program.faults import CORDON_ANNOTATION
 from balsa_control_plane.api import meta
@@ -38,7 +39,9 @@ class Drain:
 
     def __init__(self, client: ClusterClient, strike: Strike, processes: Sequence[str], holder: int) -> None:
         """Prepare the drain of these nodes' processes. Raises ClusterError, as all methods do."""
-        self._client, self._strike, self._holder = client, strike, holder
+        self._client = client
+        self._strike = strike
+        self._holder = holder
         self.processes = list(processes)
         self.lease = 0
         self.evicted: list[str] = []
@@ -48,7 +51,7 @@ class Drain:
         entry = strike.entry
         self._namespace = entry.namespace if entry.hosting else ""
         self._selector = aim.selector(client, entry.hosting, entry.namespace) if entry.hosting else ""
-        if entry.hosting and sum(not each["spec"].get("unschedulable") for each in self._list_nodes()) < 2:
+        if entry.hosting and sum(not node["spec"].get("unschedulable") for node in self._list_nodes()) < 2:
             raise ClusterError("there is no other node for its pods")
         self._ready = _ready_by_owner(self._list_pods())
         self._owners: set[tuple[str, str]] = set()  # of the evicted pods
@@ -73,7 +76,8 @@ class Drain:
 
     def end(self) -> None:
         """End the drain by asking the supervisor to release the fault's lease, so that the nodes are uncordoned."""
-        lease, self.lease = self.lease, 0
+        lease = self.lease
+        self.lease = 0
         with suppress(ClusterError):  # it ends anyway, with its time or its holder
             control.call(self._client.home, {"op": "heal", "ids": [lease]})
 
@@ -95,18 +99,17 @@ class Drain:
         }
         self.lease = control.call(self._client.home, request)["id"]
         nodes = [
-            each
-            for each in self._list_nodes()
-            if self._client.spec.process_of(meta.name_of(each)) in processes
+            node
+            for node in self._list_nodes()
+            if self._client.spec.process_of(meta.name_of(node)) in processes
         ]
         for node in nodes:
             self._cordon(node)
         names = set(map(meta.name_of, nodes))
-        pods = [
-            each for each in self._list_pods() if each["spec"].get("nodeName") in names and _is_movable(each)
-        ]
+        pods = [pod for pod in self._list_pods() if pod["spec"].get("nodeName") in names and _is_movable(pod)]
         yield from self._evict_in_steps(pods)
-        uids, end_s = set(map(meta.uid_of, pods)), time.monotonic() + _MAX_TERMINATING_S
+        uids = set(map(meta.uid_of, pods))
+        end_s = time.monotonic() + _MAX_TERMINATING_S
         while (
             not self.left
             and self._is_still_in_force(end_s)
@@ -123,20 +126,22 @@ class Drain:
             raise ClusterError(f"{meta.name_of(node)} cannot be cordoned: {why}")
 
     def _evict_in_steps(self, pods: list[meta.Object]) -> Iterator[bool]:
-        end_s, open_s = time.monotonic() + _MAX_EVICTING_S, time.monotonic()
-        while pods := [each for each in pods if not self._try_eviction(each)]:
+        end_s = time.monotonic() + _MAX_EVICTING_S
+        open_s = time.monotonic()
+        while pods := [pod for pod in pods if not self._try_eviction(pod)]:
             if not (budget := self._blocking_disruption_budget(pods)):
                 open_s = time.monotonic()
             elif time.monotonic() - open_s >= _BLOCKED_AFTER_S:
                 self.blocking_budget = budget
             if self.blocking_budget or self.has_several_budgets or not self._is_still_in_force(end_s):
-                self.left = [f"pod/{meta.name_of(each)}" for each in pods]
+                self.left = [f"pod/{meta.name_of(pod)}" for pod in pods]
                 return
             yield True
 
     def _try_eviction(self, pod: meta.Object) -> bool:
         """Try to evict a pod, and tell whether it is evicted or gone."""
-        name, namespace = meta.name_of(pod), meta.namespace_of(pod)
+        name = meta.name_of(pod)
+        namespace = meta.namespace_of(pod)
         status, why = _attempt(lambda: eviction.evict(self._client, pod))
         if why:
             self.refusal = f"pod/{name}: {why.rstrip('.')}"
@@ -146,9 +151,10 @@ class Drain:
         return not why or status in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
 
     def _blocking_disruption_budget(self, pods: list[meta.Object]) -> str:
-        for budget in (each for pod in pods for each in aim.budgets(self._client, pod)):
+        for budget in chain.from_iterable(aim.budgets(self._client, pod) for pod in pods):
             status = budget.get("status") or {}
-            healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
+            healthy = status.get("currentHealthy", 0)
+            desired = status.get("desiredHealthy", 0)
             if 0 < status.get("expectedPods", 0) <= min(healthy, desired):
                 return meta.name_of(budget)
         return ""
@@ -183,5 +189,5 @@ def _namespace_and_owner(pod: meta.Object) -> tuple[str, str]:
 
 def _ready_by_owner(pods: list[meta.Object]) -> Counter[tuple[str, str]]:
     """Count the ready pods of each controller, but not of Jobs, whose pods may have finished since."""
-    ready = (each for each in pods if meta.condition_is_true(each, "Ready") and not meta.is_deleting(each))
+    ready = (pod for pod in pods if meta.condition_is_true(pod, "Ready") and not meta.is_deleting(pod))
     return Counter(owner for owner in map(_namespace_and_owner, ready) if not owner[1].startswith("job/"))

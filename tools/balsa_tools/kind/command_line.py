@@ -30,14 +30,14 @@ class Flag:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A command, or a group of them. `check` says what is wrong with its arguments, or returns ""."""
+    """A command, or a group of them. `check` raises ClusterError if its arguments are wrong."""
 
     name: str
     help: str
     own_flags: tuple[Flag, ...] = ()
     commands: tuple[Command, ...] = ()
     arguments: str = ""
-    check: Callable[[str, Sequence[str]], str] = lambda _path, _words: ""
+    check: Callable[[str, Sequence[str]], None] = lambda _path, _words: None
 
     @property
     def flags(self) -> tuple[Flag, ...]:
@@ -45,7 +45,7 @@ class Command:
 
     def below(self, name: str) -> Command | None:
         """Return the subcommand with this name."""
-        return next((each for each in self.commands if each.name == name), None)
+        return next((command for command in self.commands if command.name == name), None)
 
 
 @dataclass(slots=True)
@@ -63,16 +63,22 @@ def quoted(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
-def _no_args(path: str, words: Sequence[str]) -> str:
-    return f"unknown command {quoted(words[0])} for {quoted(path)}" if words else ""
+def _no_args(path: str, words: Sequence[str]) -> None:
+    if words:
+        raise ClusterError(f"unknown command {quoted(words[0])} for {quoted(path)}")
 
 
-def _max_one_arg(_: str, words: Sequence[str]) -> str:
-    return f"accepts at most 1 arg(s), received {len(words)}" if words[1:] else ""
+def _max_one_arg(_: str, words: Sequence[str]) -> None:
+    if words[1:]:
+        raise ClusterError(f"accepts at most 1 arg(s), received {len(words)}")
 
 
-def _require_arguments(complaint: str) -> Callable[[str, Sequence[str]], str]:
-    return lambda _, words: "" if words else complaint
+def _require_arguments(complaint: str) -> Callable[[str, Sequence[str]], None]:
+    def check(_: str, words: Sequence[str]) -> None:
+        if not words:
+            raise ClusterError(complaint)
+
+    return check
 
 
 _GLOBAL = (
@@ -93,7 +99,7 @@ _OF_CREATE = (
     _KUBECONFIG,
 )
 _OF_BUILD = tuple(
-    Flag(each, "", "string", "has no effect") for each in ("arch", "base-image", "image", "type")
+    Flag(name, "", "string", "has no effect") for name in ("arch", "base-image", "image", "type")
 )
 _DELETE = (
     Command("cluster", "delete a cluster with its data, if it exists", (_NAME, _KUBECONFIG), check=_no_args),
@@ -136,7 +142,7 @@ _LOAD = (
         check=_require_arguments("name of image archive is required"),
     ),
 )
-_SHELLS = tuple(Command(each, f"for {each}", check=_no_args) for each in ("bash", "fish", "zsh"))
+_SHELLS = tuple(Command(shell, f"for {shell}", check=_no_args) for shell in ("bash", "fish", "zsh"))
 ROOT = Command(
     "kind",
     "run kind's commands, as `balsa kind`, on clusters whose nodes are processes and need no Docker",
@@ -165,33 +171,36 @@ ROOT = Command(
 
 def parse(words: Sequence[str]) -> Invocation:
     """Parse what is typed after `kind`. Raises ClusterError."""
-    found, rest = find(words)
-    if found.command is ROOT and (at := _first_word(ROOT, rest)) is not None:
-        raise ClusterError(_no_args(found.path, rest[at:]))
-    flags = {name: flag for flag in found.command.flags for name in str(flag).split(", ")}
+    invocation, rest = find(words)
+    if invocation.command is ROOT and (at := _first_word(ROOT, rest)) is not None:
+        _no_args(invocation.path, rest[at:])
+    flags = {name: flag for flag in invocation.command.flags for name in str(flag).split(", ")}
     remaining = iter(rest)
     try:
         for name, text in go_flags.read(
             remaining, {name: flag.type != "bool" for name, flag in flags.items()}
         ):
             if name is None:
-                found.arguments.append(text)
+                invocation.arguments.append(text)
             elif name != "--":
-                _store_flag_value(found, flags[name], text)
+                _store_flag_value(invocation, flags[name], text)
     except go_flags.BadFlag as error:
         raise ClusterError(str(error)) from None
-    found.arguments += remaining
-    if not found.flags.get("help") and (why := found.command.check(found.path, found.arguments)):
-        raise ClusterError(why)
-    return found
+    invocation.arguments += remaining
+    if not invocation.flags.get("help"):
+        invocation.command.check(invocation.path, invocation.arguments)
+    return invocation
 
 
 def find(words: Sequence[str]) -> tuple[Invocation, list[str]]:
     """Find the subcommand of `kind` that a command line names, such as `get nodes`. Return it with no flags
     parsed yet, and the remaining words."""
-    path, command, rest = ROOT.name, ROOT, list(words)
+    path = ROOT.name
+    command = ROOT
+    rest = list(words)
     while (at := _first_word(command, rest)) is not None and (inner := command.below(rest[at])):
-        path, command = f"{path} {rest.pop(at)}", inner
+        path = f"{path} {rest.pop(at)}"
+        command = inner
     return Invocation(path, command), rest
 
 
@@ -204,16 +213,18 @@ def is_quiet(words: Sequence[str]) -> bool:
 
 
 def _first_word(command: Command, words: Sequence[str]) -> int | None:
-    switches = {name for each in command.flags if each.type == "bool" for name in str(each).split(", ")}
+    switches = {name for flag in command.flags if flag.type == "bool" for name in str(flag).split(", ")}
     return go_flags.first_word(words, switches)
 
 
-def _store_flag_value(found: Invocation, flag: Flag, text: str) -> None:
+def _store_flag_value(invocation: Invocation, flag: Flag, text: str) -> None:
     try:
         value = _convert(flag.type, text)
     except ValueError as error:
         raise ClusterError(f"invalid argument {quoted(text)} for {quoted(str(flag))} flag: {error}") from None
-    found.flags[flag.name] = [*found.flags.get(flag.name, ()), *value] if flag.type == "strings" else value
+    invocation.flags[flag.name] = (
+        [*invocation.flags.get(flag.name, ()), *value] if flag.type == "strings" else value
+    )
 
 
 def _convert(type_name: str, text: str) -> Any:

@@ -129,7 +129,7 @@ def _fill_new_cluster(saved: SavedCluster, home: Home, spec: ClusterSpec, progre
             asyncio.run(_unpack_images_and_volumes(saved, home, spec, store))
     except (ImagesError, OSError, ClusterError) as error:
         for image_id in {
-            archive.image_id_of(_as_archive(saved, each)) for each in saved.index.images
+            archive.image_id_of(_as_archive(saved, image)) for image in saved.index.images
         } - before:
             with contextlib.suppress(InUse):
                 store.remove_unused(image_id)
@@ -141,7 +141,7 @@ def _fill_new_cluster(saved: SavedCluster, home: Home, spec: ClusterSpec, progre
             ) from error
         raise
     progress.done("saved cluster unpacked")
-    in_effect = {key: each.get(spec) for key, each in settings.by_key().items() if each.is_saved}
+    in_effect = {key: setting.get(spec) for key, setting in settings.by_key().items() if setting.is_saved}
     for risk in settings.risks(in_effect):
         progress.warn(f"this cluster {risk}")
 
@@ -151,7 +151,7 @@ async def _unpack_images_and_volumes(
 ) -> None:
     async with locked(store.lock_file, shared=True):
         async with all_or_none() as tasks:
-            images = [(each, tasks.create_task(_keep(saved, each, store))) for each in saved.index.images]
+            images = [(image, tasks.create_task(_keep(saved, image, store))) for image in saved.index.images]
             for name, part in saved.index.directories.items():
                 tasks.create_task(asyncio.to_thread(_unpack_volume, saved, part, home.root / name))
             tasks.create_task(asyncio.to_thread(_write_store, saved, home, spec))
@@ -170,13 +170,20 @@ async def _keep(saved: SavedCluster, image: Image, store: Store) -> str:
 
 
 def _register_image_names(store: Store, image: Image, image_id: str) -> None:
-    for each in image.names:
-        name = Name(normalise(each.name), image_id, each.digest, time.time(), each.source, each.engine_id)
+    for saved_name in image.names:
+        name = Name(
+            normalise(saved_name.name),
+            image_id,
+            saved_name.digest,
+            time.time(),
+            saved_name.source,
+            saved_name.engine_id,
+        )
         store.name_in_cluster(name)
 
 
 def _as_archive(saved: SavedCluster, image: Image) -> archive.Found:
-    layers = tuple(unpacker.Part(saved.path, each.offset, each.size_bytes) for each in image.layers)
+    layers = tuple(unpacker.Part(saved.path, layer.offset, layer.size_bytes) for layer in image.layers)
     return archive.Found((), image.config, layers)
 
 
@@ -198,7 +205,7 @@ def _write_store(saved: SavedCluster, home: Home, spec: ClusterSpec) -> None:
 
     own = own_part.read(saved)
     reserved = own_keys.of_balsa() if spec.is_store_only else own_keys.of_cluster()
-    if misplaced := [each.key for each in own.records if own_keys.contains(reserved, each.key)]:
+    if misplaced := [record.key for record in own.records if own_keys.contains(reserved, record.key)]:
         raise file.damaged(saved.path, f"its own keys include {own_keys.named(misplaced)}")
     revision = saved.index.revision
     if saved.index.own_data is not None or spec.is_store_only:

@@ -19,7 +19,8 @@ def parse(parser: ArgumentParser, words: Sequence[str], args: Namespace) -> Name
     if command is None:
         positionals += verbatim or ()
     elif not positionals and len(command) == 1:  # A key that begins with a dash needs `--` too.
-        positionals, command = command, None
+        positionals = command
+        command = None
     elif not positionals:
         parser.error("the key has to stand before --, and the command after it")
     elif not command:

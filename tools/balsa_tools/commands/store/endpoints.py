@@ -30,8 +30,8 @@ class _Health(NamedTuple):
 async def status(store: StoreClient, args: Namespace, _: Guard) -> int:
     urls = await _urls(store, args)
     statuses = await asyncio.gather(*(_status(args.target, url) for url in urls))
-    answered = [(name, found) for name, found in zip(urls.values(), statuses, strict=True) if found]
-    documents = [{"Endpoint": name, "Status": _document(found)} for name, found in answered]
+    answered = [(name, status) for name, status in zip(urls.values(), statuses, strict=True) if status]
+    documents = [{"Endpoint": name, "Status": _document(status)} for name, status in answered]
     show_rows(
         args, documents or None, status_table.COLUMNS, [status_table.row(*answer) for answer in answered]
     )

@@ -19,7 +19,7 @@ def show(args: Namespace, document: object, lines: Iterable[str | bytes]) -> Non
     if args.write_out == "json":
         sys.stdout.buffer.write(msgspec.json.encode(document) + b"\n")
     else:
-        sys.stdout.buffer.writelines(_line(each, args.hex) + b"\n" for each in lines)
+        sys.stdout.buffer.writelines(_line(line, args.hex) + b"\n" for line in lines)
     sys.stdout.buffer.flush()
 
 
@@ -39,12 +39,12 @@ def answer(revision: int, **fields: object) -> dict[str, object]:
 
 def filled(**fields: object) -> dict[str, object]:
     """Return the fields that are not empty, with keys as etcdctl's JSON has them."""
-    return {name: _plain(each) for name, each in fields.items() if each}
+    return {name: _plain(value) for name, value in fields.items() if value}
 
 
-def pairs(*found: KeyValue | None) -> list[bytes]:
+def pairs(*kvs: KeyValue | None) -> list[bytes]:
     """List each key, followed by its value."""
-    return [part for each in found if each for part in (each.key, each.value)]
+    return [part for kv in kvs if kv for part in (kv.key, kv.value)]
 
 
 def _plain(value: object) -> object:
@@ -56,4 +56,4 @@ def _plain(value: object) -> object:
 def _line(line: str | bytes, as_hex: bool) -> bytes:
     if isinstance(line, str):
         return line.encode(errors="surrogateescape")
-    return b"".join(b"\\x%02x" % each for each in line) if as_hex else line
+    return b"".join(b"\\x%02x" % byte for byte in line) if as_hex else line
