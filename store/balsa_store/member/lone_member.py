@@ -8,10 +8,9 @@ user of the machine can pass for one.
 from __future__ import annotations
 
 import argparse
-import fcntl
 from pathlib import Path
 
-from balsa_base.program import user_directories
+from balsa_base.program import file_locks, user_directories
 from balsa_base.program.process import FatalError
 from balsa_certs.ca import CA_LIFETIME, CertificateAuthority
 from balsa_certs.errors import CertsError
@@ -52,8 +51,7 @@ def _authority_of_user(directory: Path) -> CertificateAuthority:
     certificate = directory / "ca.crt"
     key = directory / "ca.key"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with (directory / "lock").open("a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with file_locks.held(directory / "lock"):
         if not (certificate.exists() and key.exists()):
             CertificateAuthority.create("the stores of one user").write(certificate, key)
         return CertificateAuthority.load(certificate, key)

@@ -15,8 +15,6 @@ cleared the whole journal there, B4: acknowledged writes were lost when all memb
 
 from __future__ import annotations
 
-import fcntl
-import os
 import secrets
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -25,6 +23,7 @@ from typing import Any
 
 import msgpack
 
+from balsa_base.program import file_locks
 from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.errors import Corrupted, DataDirLocked, Forgotten, Incomplete, WrongMember
 from balsa_store.raft.membership import Membership, member_id
@@ -161,12 +160,8 @@ def _follow(log: RaftLog, meta: SnapshotMeta) -> None:
 def lock_directory(path: Path) -> int:
     """Create and lock a data directory, and return the descriptor that holds the lock. Raises DataDirLocked."""
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        os.close(descriptor)
-        raise DataDirLocked(f"another process uses {path}") from error
+    if (descriptor := file_locks.take(path / "lock")) is None:
+        raise DataDirLocked(f"another process uses {path}")
     return descriptor
 
 
