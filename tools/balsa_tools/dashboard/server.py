@@ -21,7 +21,6 @@ scripts set no header there.
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
@@ -191,7 +190,7 @@ class Server:
         socket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, compress=False, max_msg_size=MAX_REQUEST_BYTES)
         await socket.prepare(request)
         try:
-            first = json.loads(await socket.receive_str(timeout=FIRST_MESSAGE_TIMEOUT_S))
+            first = orjson.loads(await socket.receive_str(timeout=FIRST_MESSAGE_TIMEOUT_S))
             self._require_session(request, str(first["key"]))
         except (ValueError, TypeError, KeyError, TimeoutError, web.HTTPUnauthorized):
             await socket.close(code=aiohttp.WSCloseCode.POLICY_VIOLATION, message=b"login")
