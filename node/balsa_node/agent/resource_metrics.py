@@ -54,6 +54,7 @@ def text(summary: Object, measured_at_s: float | None = None) -> str:
         for labels, pod in pods
         for container in pod["containers"]
     ]
+    users: dict[str, list[tuple[dict[str, str], Object]]]
     users = {"container": containers, "node": [({}, summary["node"])], "pod": pods}
     families = []
     for whose, metrics in _FAMILIES:
