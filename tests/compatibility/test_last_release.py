@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from balsa_launcher.home import Home
+from balsa_node.runtime.cri.containerd import local
 from tests.compatibility import contents, state
 from tests.compatibility.release import LAST, is_known, unpack
 from tests.compatibility.test_opens import check_workloads, lost
 from tests.e2e.conftest import Cluster
+from tests.e2e.test_containerd import SMALL
+from tests.node.runtime.cri import archive
 from tests.support import kubectl as kubectls
+from tests.support import leftovers
 from tests.support.kubectl import Kubectl
 from tests.support.versions import Code
 
@@ -68,6 +73,42 @@ def test_up_upgrades_it_and_it_starts_again(released: Code, cluster: Cluster, ku
     cluster.balsa("up")
     assert lost(before, cluster.home) == {}
     check_workloads(kubectl, starts=2)
+
+
+@pytest.mark.parametrize("runtime", ["process", "containerd"])
+def test_up_upgrades_it_after_its_files_have_moved(
+    released: Code, runtime: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After `git pull`, the running processes can no longer import any module of their release."""
+    if runtime == "containerd" and (why := local.obstacle()):
+        pytest.skip(why)
+    monkeypatch.setenv("BALSA_IMAGES", str(tmp_path / "images"))
+    cluster = Cluster(tmp_path / "home")
+    kubectl = Kubectl(kubectls.newest(), cluster.kubeconfig, tmp_path / "cache", "default")
+
+    def run_pod(name: str) -> None:
+        kubectl("run", name, "--image=tools:1", "--command", "--", "sh", "-c", "echo hello; exec sleep 3600")
+        kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
+
+    try:
+        released.balsa(Home(cluster.home), "up", f"--runtime={runtime}", *SMALL)
+        image = archive.of_programs(tmp_path / "image", "docker.io/library/tools:1")
+        released.balsa(Home(cluster.home), "image", "load", str(image))
+        run_pod("old")
+        containers = _containers(kubectl)
+        for folder in filter(Path.is_dir, released.source.iterdir()):
+            shutil.rmtree(folder)
+
+        cluster.balsa("up")
+        assert _containers(kubectl) == containers
+        run_pod("new")
+        for pod in ("old", "new"):
+            assert kubectl("logs", pod) == "hello\n"
+            assert kubectl("exec", pod, "--", "hostname") == f"{pod}\n"
+        kubectl("delete", "pod", "old", "--grace-period=1")
+    finally:
+        cluster.balsa("down", "--now", check=False)
+    assert leftovers.of_cluster(cluster.home) == []
 
 
 def test_a_stopped_cluster_opens_whole(released: Code, cluster: Cluster, kubectl: Kubectl) -> None:
