@@ -358,7 +358,7 @@ def test_a_marked_test_is_handed_to_a_sweep(machine, inner, monkeypatch):
         return SimpleNamespace(returncode=len(commands) - 1, stdout="", stderr="")
 
     commands = []
-    monkeypatch.setattr("balsa_cluster.pytest_sweep.subprocess", SimpleNamespace(run=run, DEVNULL=None))
+    monkeypatch.setattr("balsa_base.program.child_process.capture", run)
     marks = {"a": "'./op', setup=['a', 'b'], retry_timeout='1s'", "b": "'./op'", "c": "", "d": "'./op', 'x'"}
     tests = (
         f"@pytest.mark.balsa_operator({given})\ndef test_{name}(): 1 / 0\n" for name, given in marks.items()

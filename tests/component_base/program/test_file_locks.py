@@ -35,3 +35,12 @@ def test_no_file_is_created_through_a_link(tmp_path):
     with pytest.raises(OSError):
         file_locks.take(tmp_path / "lock")
     assert not (tmp_path / "elsewhere").exists()
+
+
+def test_asking_leaves_no_descriptor_open_and_sees_no_shared_lock(tmp_path):
+    path = tmp_path / "lock"
+    with file_locks.held(path, shared=True):
+        descriptors = set(os.listdir("/proc/self/fd"))  # noqa: PTH208
+        assert not file_locks.is_held(path)
+        assert not file_locks.is_held(path / "below a file")
+        assert set(os.listdir("/proc/self/fd")) == descriptors  # noqa: PTH208
