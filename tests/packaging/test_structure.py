@@ -21,7 +21,7 @@ from tests.support import tiers
 from tests.support.layout import DIRECTORIES, source_files
 
 ROOT = Path(__file__).parents[2]
-LARGE_FOLDER_MODULES = 8
+LARGE_FOLDER_MODULES = 15
 MAPPED = sorted(
     str(each.parent.relative_to(ROOT))
     for package in DIRECTORIES

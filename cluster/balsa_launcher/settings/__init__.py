@@ -4,13 +4,6 @@ A declaration gives the setting its flag and help text, its place in the stored 
 that reports a change, and the change itself: the supervisor restarts every process whose flags differ afterwards.
 It also decides what `balsa save` keeps, what all control-plane machines have alike, and what a balsa.yaml may set
 without a question.
-
-table      the declarations
-kinds      their classes
-etcd       those for an existing etcd
-values     applying chosen values to a specification
-conflicts  settings that contradict each other
-removed    what happens to a setting that is removed from a cluster file
 """
 
 from balsa_launcher.settings.conflicts import conflict, misplaced

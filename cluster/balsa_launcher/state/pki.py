@@ -95,10 +95,6 @@ def validity(home: Home, spec: ClusterSpec) -> Validity:
     return _common_validity(home, [*AUTHORITIES, *(each.file for each in leaves(spec))])
 
 
-def validity_of_authorities(home: Home) -> Validity:
-    return _common_validity(home, AUTHORITIES)
-
-
 def validity_of_lasting(home: Home, spec: ClusterSpec) -> Validity:
     """Return the period during which the certificates are valid that no process reads again."""
     return _common_validity(home, [*AUTHORITIES, *(each.file for each in leaves(spec) if _is_lasting(each))])

@@ -61,7 +61,6 @@ _SETTING = struct.Struct(">HL")
 _WORD = struct.Struct(">L")
 
 unpack_head = _HEAD.unpack_from  # (length >> 8, length & 0xff, type, flags, stream)
-unpack_word = _WORD.unpack_from
 iter_settings = _SETTING.iter_unpack
 
 

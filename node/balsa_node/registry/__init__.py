@@ -1,8 +1,4 @@
 """A registry on loopback whose storage is the user's store of images.
 
 What is pushed is unpacked at once, so a pod starts without a pull, and `balsa image` lists and removes it.
-
-main          the process
-server        the HTTP API of the OCI distribution specification
-repositories  blobs, manifests and tags in the store
 """

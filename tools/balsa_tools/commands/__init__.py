@@ -244,4 +244,3 @@ GROUPS = {
     ),
 }
 COMMANDS = tuple(command for group in GROUPS.values() for command in group)
-OF_THE_PRESENT = tuple(sorted(command.name for command in COMMANDS if command.needs_present))

@@ -3,13 +3,6 @@
 `apply(group, version, kind, obj)` changes the object in place and is idempotent: what is set stays. Fixed
 values are tables (`{field: value}`), conditional ones are functions; each file covers one area and
 registers by kind.
-
-pod         pods and pod templates
-workloads   Deployments, the other workload kinds, and HorizontalPodAutoscalers
-networking  Services, endpoints, Ingresses and NetworkPolicies
-storage     volumes, claims, classes and Secrets
-policy      namespaces, nodes, limits, access control, admission and API extensions
-registry    which function defaults which kind, and shared helpers
 """
 
 from balsa_control_plane.api.defaults import networking, policy, storage, workloads

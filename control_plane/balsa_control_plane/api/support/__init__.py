@@ -1,13 +1,6 @@
 """Tables that say which API fields Balsa's own nodes, proxy, ingress controller, provisioners and cloud support. A
 field that is accepted and then ignored gives a test that passes here and a failure in production.
 
-table.py        what a table is made of, and how the unsupported fields of an object are found
-pods.py         Pod, and what a node's container runtime lacks
-networking.py   Service, Ingress, NetworkPolicy
-storage.py      PersistentVolume, its claim, StorageClass
-autoscaling.py  HorizontalPodAutoscaler
-gateway.py      the standard channel of the Gateway API
-
 An unsupported field is reported by the component that would have acted on it, so there is no report where another
 implementation serves the object. Tests compare the tables with the schemas, and with docs/reference/compatibility.md.
 """

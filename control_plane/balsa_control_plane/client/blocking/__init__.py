@@ -2,8 +2,4 @@
 
 The kit loads these modules into other people's programs, so they import only the standard library and
 `component_base`. What a failure means, and whether to try again, is for each caller to decide.
-
-connection   one request, on a new connection or a kept one
-discovery    the kinds that a server lists, and their paths
-manifests    the files of a directory, and the objects of a document
 """

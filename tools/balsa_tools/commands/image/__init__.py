@@ -4,11 +4,6 @@
 
 A name without a tag stands for all its tags. The node agents look at the directory whenever a container is made, so
 that a pod that waits for its image goes on by itself.
-
-store     `ls`, `pull`, `load`, `tag` and `prune`
-build     `build`
-wanted    provides the images that a cluster file lists
-progress  the progress bar
 """
 
 from __future__ import annotations

@@ -1,18 +1,4 @@
-"""etcdctl's everyday commands, as `balsa store put` and its siblings.
-
-grammar        their flags, which are spelled as etcdctl's
-command_line   how the words of a command line are read
-connection     which store they talk to
-keys           put, get, del, watch and compact
-transactions   txn
-leases, locks  lease; lock and elect
-process_tree   the command that runs under a lock
-members        member list, move-leader and alarm
-endpoints      endpoint status and health
-guard          which changes need --force (pure)
-output         what etcdctl would print
-go_strings     Go's quoted strings
-"""
+"""etcdctl's everyday commands, as `balsa store put` and its siblings."""
 
 from __future__ import annotations
 

@@ -173,10 +173,6 @@ def _bad_name(name: str) -> str:
     return ""
 
 
-def _wildcard_covers(one: Scope, other: Scope) -> bool:
-    return one.resource == "*" and one.group in ("*", other.group)
-
-
 def _bad_provider(provider: Any, path: str) -> Iterator[str]:
     given = [kind for kind in (*_KINDS, "kms", "identity") if isinstance(provider, dict) and kind in provider]
     if not given:
