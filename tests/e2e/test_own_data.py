@@ -184,7 +184,8 @@ def test_passwords_move_to_a_store_that_imports_them_even_after_an_interruption(
         await client.put(WAITERS[0], b"", LEASE)
 
     (target := access_of(store)).run(leave_traces, TIMEOUT_S)
-    assert "already" not in cluster.balsa("up", *target.flags(), "--move-data")
+    compaction = "--flag=apiserver=--etcd-compaction-interval=0"  # The target has keys of another program.
+    assert "already" not in cluster.balsa("up", *target.flags(), compaction, "--move-data")
     target.run(check_keys, TIMEOUT_S)
     target.run(lambda client: client.auth.enable(), TIMEOUT_S)
     check_login(target, tmp_path)
