@@ -1,1 +1,2 @@
-"""What Balsa has observed of some pods, for `balsa why`, `balsa chaos` and a failed `balsa up`. It names no cause."""
+"""What Balsa has observed of some pods, for `balsa why`, `balsa chaos` and a failed `balsa up`. It names no
+cause."""
