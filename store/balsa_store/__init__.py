@@ -5,6 +5,7 @@ Each layer imports only those below it:
 cli/        the commands for members and their files
 member/     the process: flags, start, listeners and end
 api/        the protocols: gRPC, the JSON gateway and the channel
+traffic/    the clients' connections, and the record of their requests
 service/    the etcd v3 service
 backup/     snapshot files and stopped members; bbolt/ and protobuf/ are the formats of etcd's snapshots
 state/      the replicated state machine

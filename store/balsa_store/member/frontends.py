@@ -34,10 +34,12 @@ from balsa_store.api.http.server import Server
 from balsa_store.api.probes import Probes
 from balsa_store.auth.reserved import ReservedKeys
 from balsa_store.client import channel_frames
+from balsa_store.client.request_record import Client
 from balsa_store.member import flags
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.guests import GuestService
 from balsa_store.service.service import StoreService
+from balsa_store.traffic.connection import ClientConnection, Traffic
 
 _TLS_HANDSHAKE = b"\x16"  # A TLS connection begins with this byte, and no HTTP request does.
 
@@ -60,6 +62,7 @@ class Frontends:
         tokens: TokenKeeper,
         probes: Probes,
         calls: Calls,
+        traffic: Traffic,
         guest_authorities: Collection[bytes] = (),
     ) -> None:
         self._args = args
@@ -67,6 +70,7 @@ class Frontends:
         self._tokens = tokens
         self._probes = probes
         self._calls = calls
+        self._traffic = traffic
         self._guest_authorities = guest_authorities
         # Each server has its own limit on connections, so guests cannot lock others out.
         self.servers: list[Server] = []
@@ -85,14 +89,21 @@ class Frontends:
         if "http" not in schemes:
             return secure
         frontend = self._plain if "https" in schemes else self._regular
-        plain = partial(PlainProtocolSelector, frontend.server, frontend.methods)
+        plain = partial(self._plain_connection, frontend)
         return partial(_SchemeSelector, secure, plain) if "https" in schemes else plain
+
+    def _plain_connection(self, frontend: _Frontend) -> asyncio.Protocol:
+        return ClientConnection(
+            self._traffic, PlainProtocolSelector(frontend.server, frontend.methods), Client("")
+        )
 
     def _selector_for(self, tls: ssl.SSLObject) -> asyncio.Protocol:
         anchor = trust_anchor(tls)
         is_guest = anchor is None or anchor in self._guest_authorities  # An unknown CA gets the least access.
         frontend = self._guest if is_guest else self._regular
-        return ProtocolSelector(frontend.server, frontend.methods)
+        return ClientConnection(
+            self._traffic, ProtocolSelector(frontend.server, frontend.methods), Client("")
+        )
 
     def _guest_service(self) -> StoreService:
         prefixes = (prefix.encode() for prefix in flags.split(self._args.guest_denied_prefixes))

@@ -59,6 +59,7 @@ from balsa_store.service.limits import Limits
 from balsa_store.service.service import VERSION, StoreService
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
+from balsa_store.traffic.connection import Traffic
 
 STOP_GRACE_S = 2.0
 BACKLOG = 1024
@@ -174,7 +175,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     calls = Calls(timed=args.metrics == "extensive")
     metrics = Metrics(service, calls, disk, lambda: _peers(engine))
     probes = Probes(service, metrics)
-    frontends = Frontends(args, service, tokens, probes, calls, guest_authorities)
+    traffic = Traffic()
+    frontends = Frontends(args, service, tokens, probes, calls, traffic, guest_authorities)
     metrics.server, *metrics.other_servers = frontends.servers
     listeners: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine, args))]

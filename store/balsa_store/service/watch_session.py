@@ -20,7 +20,7 @@ from balsa_store.service import leader_check
 from balsa_store.service import messages as m
 from balsa_store.service.service import StoreService
 from balsa_store.service.watch_admission import WatchAdmission
-from balsa_store.watch.stream import Batch, Spec, WatchResponse, WatchStream
+from balsa_store.watch.stream import Batch, Spec, Watcher, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are refused
 LEADER_CHECK_S = leader_check.LEADER_CHECK_S
@@ -30,8 +30,40 @@ WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
 _REQUESTS_AT_ONCE = 500
 
 
+class WatchObserver:
+    """Is told what happens on a watch stream. This base class ignores it."""
+
+    def opened(self, stream: WatchStream) -> None:
+        pass
+
+    async def before_create(self, request: m.WatchCreateRequest) -> None:
+        pass
+
+    def created(self, request: m.WatchCreateRequest, watcher: Watcher) -> None:
+        pass
+
+    def refused(self, request: m.WatchCreateRequest, reason: str) -> None:
+        pass
+
+    def outgoing(self, responses: list[WatchResponse]) -> list[WatchResponse]:
+        """Return the responses to send in place of these, which have left the outbox."""
+        return responses
+
+    def sent(self) -> None:
+        """Note that the transport has accepted all the responses of the last `outgoing`."""
+
+    def closing(self) -> None:
+        pass
+
+
 class WatchSession(ABC):
-    def __init__(self, service: StoreService, wake: asyncio.Event, wants_leader: bool) -> None:
+    def __init__(
+        self,
+        service: StoreService,
+        wake: asyncio.Event,
+        wants_leader: bool,
+        observer: WatchObserver | None = None,
+    ) -> None:
         """Open a watch stream for one client. The transport must set `wake` when a message arrives or the client
         leaves.
         """
@@ -43,6 +75,7 @@ class WatchSession(ABC):
         self._admission = WatchAdmission(service, self._watch)
         self._is_closing = False
         self._wants_leader = wants_leader
+        self._observer = observer or WatchObserver()
 
     # -- the transport's part --
 
@@ -71,6 +104,7 @@ class WatchSession(ABC):
 
     async def serve(self) -> None:
         """Serve the stream until its client has gone. Raises RequestError, or what `write` raises."""
+        self._observer.opened(self._watch)
         self._writer = asyncio.create_task(self._write_responses())
         self._writer.add_done_callback(lambda _: self._wake.set())
         try:
@@ -81,6 +115,7 @@ class WatchSession(ABC):
             await self._writer  # the error must not interrupt a response
             raise
         finally:
+            self._observer.closing()
             self._hub.close_stream(self._watch)
             self._writer.cancel()
             await self._admission.close()
@@ -100,12 +135,13 @@ class WatchSession(ABC):
                 # Take no requests while the client does not read the answers, so that the outbox stays bounded.
                 room = _REQUESTS_AT_ONCE if self._watch.takes_requests else 0
                 if messages := list(islice(iter(self.take, None), room)):
-                    specs = [
-                        _spec(create)
-                        for message in messages
-                        if (create := message.create_request) is not None
+                    creates = [
+                        create for message in messages if (create := message.create_request) is not None
                     ]
-                    is_current = not specs or await self._admission.catch_up(specs)
+                    # This comes first, since nothing may wait between the catching up and the check of a watch.
+                    for create in creates:
+                        await self._observer.before_create(create)
+                    is_current = not creates or await self._admission.catch_up(map(_spec, creates))
                     for message in messages:
                         self._on_message(message, is_current)
                 else:
@@ -119,7 +155,7 @@ class WatchSession(ABC):
                 self._wake.set()  # emptying the outbox makes room for them
             pieces: list[bytes] = []
             size = 0
-            for response in self._watch.take():
+            for response in self._observer.outgoing(self._watch.take()):
                 batch = response.batch
                 if batch is not None and len(batch.events) > slices.SLICE_KEYS:
                     encoded = await self._service.paced(self.encoding(response, batch))
@@ -135,6 +171,7 @@ class WatchSession(ABC):
                         await asyncio.sleep(0)
             if pieces:
                 await self.write(b"".join(pieces))
+            self._observer.sent()
             # `on_ready` is not called for history that is still to be sent, so only yield to other tasks.
             if self._hub.sync(self._watch) or not self._watch.is_idle:
                 await asyncio.sleep(0)
@@ -172,6 +209,7 @@ class WatchSession(ABC):
         reason = self._admission.refusal(spec)
         if reason and request.start_revision >= 0:  # the hub refuses a negative one, which etcd names first
             self._hub.refuse(self._watch, reason)
+            self._observer.refused(request, reason)
             return
         watcher = self._hub.create(
             self._watch,
@@ -181,7 +219,11 @@ class WatchSession(ABC):
             request.watch_id,
             request.fragment,
         )
-        if watcher is not None and not is_current:
+        if watcher is None:
+            self._observer.refused(request, self._watch.waiting()[-1].cancel_reason)
+            return
+        self._observer.created(request, watcher)
+        if not is_current:
             self._admission.confirm_later(watcher)
 
 

@@ -8,7 +8,7 @@ history.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 
@@ -146,6 +146,10 @@ class WatchStream:
     def wake(self) -> None:
         """Wake the stream's connection so that its lagging watchers catch up, even if no response is queued."""
         self._on_ready()
+
+    def waiting(self) -> Sequence[WatchResponse]:
+        """Return the responses in the outbox, and leave them there."""
+        return self._outbox
 
     def take(self) -> list[WatchResponse]:
         """Empty the outbox and return its responses. The caller writes them out, then calls `hub.sync` and takes

@@ -22,6 +22,7 @@ from balsa_store.state import log_commands as c
 from balsa_store.state import sessions
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
+from balsa_store.traffic.connection import connection_of
 from tests.support.waiting import eventually
 
 from .doubles import InstantEngine
@@ -52,7 +53,7 @@ class Member:
 
     async def write(self, session, number, operation=PUT, acknowledged=1):
         call = codec.encode((session, number, acknowledged, operation))
-        return codec.decode_result(await named_writes.write(self.service, Calls(), call))
+        return codec.decode_result(await named_writes.write(self.service, Calls(), call, connection_of(None)))
 
     def copy(self) -> Member:
         other = Member()
@@ -153,7 +154,7 @@ async def test_beside_an_older_member_nothing_new_enters_the_log_or_a_snapshot(m
 )
 async def test_what_is_no_named_write_is_refused(member, call):
     with pytest.raises(BadRequest):
-        await named_writes.write(member.service, Calls(), call)
+        await named_writes.write(member.service, Calls(), call, connection_of(None))
 
 
 @pytest.mark.parametrize("source", ["log", "snapshot"])

@@ -26,12 +26,15 @@ from balsa_store.mvcc.errors import Code, RequestError
 from balsa_store.mvcc.slices import Steps
 from balsa_store.service.methods import METHODS, full_name
 from balsa_store.service.service import StoreService
+from balsa_store.traffic.connection import connection_of
 
 MAX_IN_FLIGHT = 4096  # calls of one channel; more are refused
 IDLE_TIMEOUT_S = 300.0
 
 _METHODS = {
-    kind: (full_name(name), handler) for name, (kind, handler) in METHODS.items() if name.startswith("KV/")
+    kind: (full_name(name), name.removeprefix("KV/"), handler)
+    for name, (kind, handler) in METHODS.items()
+    if name.startswith("KV/")
 }
 
 log = logs.get("channel")
@@ -52,6 +55,7 @@ class ChannelConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports do not subclass it
+        self._client = connection_of(transport)
         self._writer = frames.FrameWriter(self._transport)
         self._service = self._service.for_certificate(self._server.peer_name(transport))
         self._server.connections.add(self)
@@ -83,11 +87,13 @@ class ChannelConnection(asyncio.Protocol):
             if self._in_flight > MAX_IN_FLIGHT:
                 raise TooManyRequests
             if kind == frames.NAMED_WRITE:
-                payload = await named_writes.write(self._service, self._calls, payload)
+                payload = await named_writes.write(self._service, self._calls, payload, self._client)
             else:
                 request = self._admitted(kind, payload)
-                name, handler = _METHODS[type(request)]
-                response = await self._calls.count(name, handler, self._service, request)
+                name, method, handler = _METHODS[type(request)]
+                response = await self._calls.count(
+                    name, self._client.serve, method, handler, self._service, request
+                )
                 if long_answers.is_long(response):
                     await self._answer_long(number, as_msgpack(response))
                     return

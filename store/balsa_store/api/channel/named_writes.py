@@ -31,6 +31,7 @@ from balsa_store.service.methods import full_name
 from balsa_store.service.service import StoreService
 from balsa_store.state import log_commands as c
 from balsa_store.state.machine import LeaseResult
+from balsa_store.traffic.connection import ClientConnection
 
 _SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
 
@@ -56,7 +57,7 @@ async def open_session(service: StoreService) -> bytes:
     return codec.encode(id)
 
 
-async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
+async def write(service: StoreService, calls: Calls, payload: bytes, client: ClientConnection) -> bytes:
     """Apply an encoded write at most once, by its session and sequence number, and return its encoded
     outcome. A RequestError is about this attempt alone."""
     try:
@@ -71,7 +72,10 @@ async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
     service.require_leader()
     if not service.machine.has(NAMED_WRITES) and not await _is_switched_on(service):
         raise SessionExpired
-    result = await calls.count(row[0], row[1], service, request, (session, number, acknowledged))
+    rpc, handler = row
+    name = session, number, acknowledged
+    method = rpc.partition("/")[2]
+    result = await calls.count(rpc, client.serve, method, lambda s, r: handler(s, r, name), service, request)
     if isinstance(result, LeaseResult):
         return codec.encode(codec.Done(result.revision, result.id, result.ttl_s))
     if isinstance(result, kv.CompactionResponse):

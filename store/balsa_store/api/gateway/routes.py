@@ -99,6 +99,7 @@ for _alias, _path in (
     UNARY[_alias] = UNARY[_path]
     NAMES[_alias] = NAMES[_path]
 
+_METHOD_NAMES = {path: name.partition("/")[2] for path, name in NAMES.items()}
 _OWN_PATHS = (SESSION_PATH.encode(), WRITE_PATH.encode())
 _RAFT_PATH = RAFT_PATH.encode()
 
@@ -169,7 +170,7 @@ class JsonGateway:
             # A client whose token has expired may still send it.
             is_login = request.path.endswith(b"/auth/authenticate")
             service = self._service if is_login else json_auth.caller_of(self._service, self._tokens, request)
-            response = await handler(service, message)
+            response = await request.client.serve(_METHOD_NAMES[request.path], handler, service, message)
             header = encode.encode_header(self._service.header(getattr(response, "revision", None)))
             if long_answers.is_long(response):
                 return Response(200, b"", rest=await service.paced(encode.encode_long_kv(header, response)))
@@ -190,7 +191,7 @@ class JsonGateway:
             if request.path == SESSION_PATH.encode():
                 body = await named_writes.open_session(service)
             else:
-                body = await named_writes.write(service, self._calls, request.body)
+                body = await named_writes.write(service, self._calls, request.body, request.client)
             return Response(200, body, "application/msgpack")
         finally:
             self._in_flight -= 1

@@ -34,6 +34,7 @@ from balsa_store.service.keep_alive import renewals
 from balsa_store.service.service import StoreService
 from balsa_store.service.watch_session import FRAGMENT_BYTES, MAX_WATCH_STREAMS, WatchSession
 from balsa_store.state.machine import LeaseResult
+from balsa_store.traffic.watches import ClientWatches
 from balsa_store.watch.stream import Batch, WatchResponse
 
 MAX_MESSAGE_BYTES = 64 * 1024
@@ -120,10 +121,12 @@ class JsonStreams:
         def has_ended() -> bool:
             return incoming.ended or stream.lost.is_set()
 
-        answers = renewals(self._for_caller(request), take, has_ended, incoming.wake, _wants_leader(request))
+        service = self._for_caller(request)
+        answers = renewals(service, take, has_ended, incoming.wake, _wants_leader(request))
         try:
             async with aclosing(answers):
                 async for results in answers:
+                    request.client.renewed(service, results)
                     await stream.write(b"".join(map(self._renewal, results)))
         except RequestError as error:
             await stream.write(error_line(error))
@@ -151,7 +154,9 @@ class JsonStreams:
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
         stream.attach(lambda _: None, lambda: None)  # Otherwise the stream would keep the request's body.
-        await self._for_caller(request).admit_maintenance()
+        await request.client.serve(
+            "Snapshot", lambda s, _: s.admit_maintenance(), self._for_caller(request), None
+        )
         async for blob, remaining in self._service.snapshot():
             await stream.write(self._blob(blob, remaining))
 
@@ -183,7 +188,9 @@ class JsonWatch(WatchSession):
 
     def __init__(self, service: StoreService, request: HttpRequest, stream: Stream) -> None:
         self._incoming = Messages(stream)
-        super().__init__(service, self._incoming.wake, _wants_leader(request))
+        super().__init__(
+            service, self._incoming.wake, _wants_leader(request), ClientWatches(request.client, service)
+        )
         self._stream = stream
 
     async def run(self) -> None:

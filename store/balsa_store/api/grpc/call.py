@@ -13,6 +13,7 @@ from typing import Protocol
 from balsa_store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, trailers
 from balsa_store.errors import MessageTooLarge, TextError
 from balsa_store.mvcc.errors import Code, RequestError
+from balsa_store.traffic.connection import ClientConnection
 
 _PREFIX = Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
@@ -61,6 +62,7 @@ class MessageError(TextError):
 
 class _Connection(Protocol):
     peer_name: str
+    client: ClientConnection
 
     def consumed(self, stream_id: int, size_bytes: int) -> None: ...
     def expanded(self, message: bytes, encoding: bytes, limit_bytes: int) -> bytes: ...
@@ -108,6 +110,10 @@ class Call:
     @property
     def peer_name(self) -> str:
         return self._connection.peer_name
+
+    @property
+    def client(self) -> ClientConnection:
+        return self._connection.client
 
     @property
     def wants_leader(self) -> bool:

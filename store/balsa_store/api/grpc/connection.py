@@ -51,6 +51,7 @@ class Connection(Http2Endpoint):
         self._decoder = HeaderDecoder()
         self._max_streams = max_streams
         self._events: list[Event] = []
+        self.is_open = self._streams.__contains__  # takes the ID of a stream
 
     # -- receiving --
 

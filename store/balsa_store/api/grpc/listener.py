@@ -80,8 +80,11 @@ class GrpcMethods:
             path: partial(calls.count, path[1:].decode(), self._short, UNARY[path]) for path in SHORT
         }
 
-    def _short(self, row: Row, head: Head, peer_name: str, message: bytes) -> Awaitable[Answer]:
-        return answer_to(self._for_caller(head, peer_name), row, head, message)
+    def _short(
+        self, row: Row, connection: GrpcConnection, stream_id: int, head: Head, message: bytes
+    ) -> Awaitable[Answer]:
+        service = self._for_caller(head, connection.peer_name)
+        return answer_to(service, row, head, message, connection.client, stream_id)
 
     async def _unary(self, row: Row, call: Call) -> None:
         await serve_unary(self._for_caller(call.head, call.peer_name), row, call)

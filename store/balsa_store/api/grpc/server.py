@@ -33,6 +33,7 @@ from balsa_store.api.grpc.keepalive import PingPolicy
 from balsa_store.api.http.server import Server
 from balsa_store.errors import ServerStopped, TextError, TooManyRequests
 from balsa_store.mvcc.errors import Code, RequestError
+from balsa_store.traffic.connection import ClientConnection, connection_of
 
 QUEUE_BYTES = 64 * 1024 * 1024  # answers waiting in one connection; beyond it new calls are refused
 BUFFER_BYTES = 32 * 1024 * 1024  # new calls are refused too while a connection has this much half received
@@ -47,7 +48,8 @@ _PONG_DELAY_S = 0.02  # for a ping that only measures; its client sends no other
 log = logs.get("grpc")
 
 Method = Callable[[Call], Awaitable[None]]
-ShortMethod = Callable[[Head, str, bytes], Awaitable[Answer]]  # (head, client's name, message) → response
+# It takes the connection, the ID of the stream, the head and the message.
+ShortMethod = Callable[["GrpcConnection", int, Head, bytes], Awaitable[Answer]]
 
 
 class Unknown(TextError):
@@ -89,6 +91,8 @@ class GrpcConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports do not subclass it
+        self.client: ClientConnection = connection_of(transport)
+        self.client.awaits = self._http.is_open
         self._last_heard = self._loop.time()
         if len(self._server.connections) >= self._server.max_connections or self._server.stopping:
             self._server.refused += 1
@@ -174,7 +178,7 @@ class GrpcConnection(asyncio.Protocol):
     async def _run_short(self, stream_id: int, head: Head, message: bytes) -> None:
         self._http.running += 1
         try:
-            answer = await self._short[head.path](head, self.peer_name, message)
+            answer = await self._short[head.path](self, stream_id, head, message)
         except RequestError as error:
             self.end(stream_id, RESPONSE + trailers(error.code, str(error)))
         except Exception:

@@ -31,6 +31,7 @@ async def keep_alive(service: StoreService, call: Call) -> None:
 
     async with aclosing(renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)) as answers:
         async for results in answers:
+            call.client.renewed(service, results)
             header = encode.header_field(service.header())
             await call.send_framed(b"".join(framed(encode.lease(header, renewal)) for renewal in results))
     call.finish()
@@ -42,7 +43,7 @@ async def range_stream(service: StoreService, call: Call) -> None:
     request = read_message(kv.RangeRequest, await call.next() or b"")
     if call.wants_leader:
         await require_leader_after_election(service)
-    response = await service.range(request)
+    response = await call.client.serve("Range", StoreService.range, service, request, call.stream_id)
     sent = size_bytes = 0
     for at, record in enumerate(response.kvs):
         size_bytes += (added := len(record.key) + len(record.value))
@@ -59,7 +60,7 @@ async def range_stream(service: StoreService, call: Call) -> None:
 
 async def snapshot(service: StoreService, call: Call) -> None:
     await call.next()
-    await service.admit_maintenance()
+    await call.client.serve("Snapshot", lambda s, _: s.admit_maintenance(), service, None, call.stream_id)
     async for blob, remaining_bytes in service.snapshot():
         header = encode.header_field(service.header())
         await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))

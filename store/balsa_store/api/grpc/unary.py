@@ -16,6 +16,7 @@ from balsa_store.protobuf.reader import read
 from balsa_store.service import messages as m
 from balsa_store.service.methods import METHODS, Encoder, Row, full_name
 from balsa_store.service.service import StoreService
+from balsa_store.traffic.connection import ClientConnection
 
 # The statuses of grpc.health.v1.
 SERVING = 1
@@ -64,7 +65,7 @@ UNARY: dict[bytes, Row] = {
     },
     b"/grpc.health.v1.Health/Check": (m.EmptyRequest, _health, lambda _, status: number_field(1, status)),
 }
-
+_METHOD_NAMES = {path: path.rpartition(b"/")[2].decode() for path in UNARY}
 
 R = TypeVar("R", bound=kv.Request)
 
@@ -80,17 +81,19 @@ async def serve_unary(service: StoreService, row: Row, call: Call) -> None:
     message = await call.next()
     if message is None:
         raise MessageError("unexpected EOF")
-    call.answer(await answer_to(service, row, call.head, message))
+    call.answer(await answer_to(service, row, call.head, message, call.client, call.stream_id))
 
 
-async def answer_to(service: StoreService, row: Row, head: Head, message: bytes) -> Answer:
+async def answer_to(
+    service: StoreService, row: Row, head: Head, message: bytes, client: ClientConnection, stream_id: int
+) -> Answer:
     kind, handler, encoder = row
     request = read_message(kind, message)
     if wants_leader(head):
         service.require_leader()
     if kind in _NEED_VOTER and not getattr(request, "serializable", False):
         service.require_voter()
-    response = await handler(service, request)
+    response = await client.serve(_METHOD_NAMES[head.path], handler, service, request, stream_id)
     revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
     header = encode.header_field(service.header(revision))  # None means the current revision
     if long_answers.is_long(response):

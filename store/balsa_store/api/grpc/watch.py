@@ -12,12 +12,13 @@ from balsa_store.mvcc.slices import Steps
 from balsa_store.service import messages as m
 from balsa_store.service.service import StoreService
 from balsa_store.service.watch_session import FRAGMENT_BYTES, MAX_WATCH_STREAMS, WatchSession, fragments
+from balsa_store.traffic.watches import ClientWatches
 from balsa_store.watch.stream import Batch, WatchResponse
 
 
 class GrpcWatch(WatchSession):
     def __init__(self, service: StoreService, call: Call) -> None:
-        super().__init__(service, call.wake, call.wants_leader)
+        super().__init__(service, call.wake, call.wants_leader, ClientWatches(call.client, service))
         self._call = call
 
     def ended(self) -> bool:

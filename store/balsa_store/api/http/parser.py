@@ -11,9 +11,11 @@ from dataclasses import dataclass
 
 from balsa_base.transport import http_syntax
 from balsa_base.transport.http_syntax import CHUNKED, BadMessage, Chunks, parse_request_head
+from balsa_store.traffic.connection import ClientConnection, connection_of
 
 MAX_BODY_BYTES = 4 * 1024 * 1024  # a request of 1.5 MiB in base64, with slack
 MAX_CHUNK_LINE_BYTES = 256
+_UNOBSERVED = connection_of(None)
 
 
 @dataclass(slots=True)
@@ -27,6 +29,7 @@ class Request:
     length: int = 0  # the body's length as the head declares it, or CHUNKED
     is_http_10: bool = False
     peer_name: str = ""  # the user whom the client's certificate names
+    client: ClientConnection = _UNOBSERVED
 
 
 @dataclass(slots=True)

@@ -22,6 +22,7 @@ from balsa_base.transport.http_syntax import CONTINUE, LAST_CHUNK, BadMessage, c
 from balsa_base.transport.tls_layer import common_name
 from balsa_store.api.http.parser import Body, EndOfBody, Event, Request, RequestParser
 from balsa_store.client.channel_frames import PROTOCOL
+from balsa_store.traffic.connection import connection_of
 
 SERVER = f"Balsa {PROTOCOL.decode()}"  # this tells Balsa's client which protocol it may use
 IDLE_TIMEOUT_S = 300.0
@@ -153,6 +154,7 @@ class HttpConnection(asyncio.Protocol):
             self._refuse(503, "too many connections")
             return
         self._peer_name = self._server.peer_name(transport)
+        self._client = connection_of(transport)
         self._server.connections.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -205,6 +207,7 @@ class HttpConnection(asyncio.Protocol):
     def _on_event(self, event: Event) -> None:
         if isinstance(event, Request):
             event.peer_name = self._peer_name
+            event.client = self._client
         match event:
             case Request() if event.path in self._server.application.streams:
                 self._stream = Stream(self, is_chunked=not event.is_http_10)
