@@ -52,7 +52,8 @@ def test_of_all_tests_only_those_of_the_benchmarks_import_them() -> None:
 
 def test_no_source_file_changes_how_python_imports() -> None:
     tricks = re.compile(r"sys\.(path|meta_path|path_hooks)\b|__builtins__|addsitedir")
-    assert [path for path in source_files() if tricks.search(path.read_text())] == []
+    # That program stands in for `python FILE`, so it puts the folder of the user's file on the path.
+    assert [path.name for path in source_files() if tricks.search(path.read_text())] == ["user_function.py"]
 
 
 def test_no_folder_of_the_store_is_crowded() -> None:

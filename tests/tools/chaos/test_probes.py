@@ -88,3 +88,16 @@ async def test_a_function_may_fail_crash_and_hang(tmp_path: Path) -> None:
         assert await doing("os._exit(1)") == "its process has ended"
     with pytest.raises(BadPlan, match="no attribute 'other'"):
         await probes.opened(checks.parse(f"{tmp_path}/node.py:other", 0), Home(tmp_path), None).__aenter__()
+
+
+@pytest.mark.slow
+async def test_a_function_imports_its_neighbours_whatever_their_names(tmp_path: Path) -> None:
+    (directory := tmp_path / "a:b").mkdir()
+    (directory / "secrets.py").write_text("TOKEN = 'mine'\n")
+    (directory / "http.py").write_text(
+        "import os, secrets\n"
+        "def check():\n"
+        "    return secrets.TOKEN == 'mine' and 'a:b' not in os.environ.get('PYTHONPATH', '')\n"
+    )
+    async with probes.opened(checks.parse(f"{directory}/http.py:check", 0), Home(tmp_path), None) as probe:
+        assert await probe() == ""

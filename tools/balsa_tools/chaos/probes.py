@@ -190,12 +190,6 @@ class _Function:
     async def __aexit__(self, *_: object) -> None:
         await self._kill_child()
 
-    def _child_environment(self) -> dict[str, str]:
-        """The user's file can import the modules beside it, as it could if Python ran it."""
-        directory = Path(self._subject.rpartition(":")[0]).absolute().parent
-        paths = filter(None, (str(directory), self._environment.get("PYTHONPATH")))
-        return {**self._environment, "PYTHONPATH": os.pathsep.join(paths)}
-
     async def _ask_child(self, line: bytes) -> str:
         printed = self._printed = self._printed or Relay(self._mask)
         if self._process is None:
@@ -205,7 +199,7 @@ class _Function:
                 stdout=asyncio.subprocess.PIPE,
                 stderr=printed.file,
                 limit=_MAX_ANSWER_BYTES,
-                env=self._child_environment(),
+                env=self._environment,
                 start_new_session=True,
             )
         assert self._process.stdin is not None

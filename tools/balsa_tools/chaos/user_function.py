@@ -85,4 +85,7 @@ def _die_when_stdin_closes() -> None:
 
 
 if __name__ == "__main__":
+    # The user's file can import the modules beside it, as it could if Python ran it. PYTHONPATH would let a file
+    # such as http.py replace the modules that this program has to import first.
+    sys.path.insert(0, str(Path(sys.argv[1].rpartition(":")[0]).absolute().parent))
     serve(sys.argv[1])
