@@ -126,6 +126,16 @@ def test_a_script_under_chaos_gets_the_variables_unless_it_passes_flags(sim, see
     assert "ETCDCTL_ENDPOINTS" not in environment.of_checks(sim.home, ["/bin/etcdctl", "--endpoints=:1"])
 
 
+def test_the_wrapper_ignores_the_python_variables_of_a_script(sim, tmp_path, monkeypatch):
+    (program := tmp_path / "etcdctl").write_text('#!/bin/sh\necho "$PYTHONHOME"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    sim.balsa("up --store-only")
+    variables = environment.of_checks(sim.home, ["./test.sh"])
+    assert subprocess.check_output(["sh", "-c", "PYTHONHOME=/own etcdctl"], env=variables) == b"/own\n"
+
+
 @pytest.mark.parametrize("argv", [["./test.sh"], []], ids=["a command", "a function"])
 def test_variables_from_env_belong_to_the_script_that_asked_for_them(sim, capsys, seen_by_etcdctl, argv):
     sim.balsa("up --store-only")

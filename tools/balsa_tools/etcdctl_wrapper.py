@@ -32,7 +32,7 @@ def install(parent: Path, path: str) -> Path | None:
     others = (entry for entry in path.split(os.pathsep) if Path(entry).name != _DIRECTORY)
     if not (real := shutil.which("etcdctl", path=os.pathsep.join(others))):
         return None
-    words = child_command(f"{__name__}:_main", Path(real).absolute())
+    words = child_command(f"{__name__}:_main", Path(real).absolute(), isolated=True)
     directory = parent.absolute() / _DIRECTORY
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     draft = directory / f"draft-{os.getpid()}"  # Another process may be running the previous wrapper.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 
@@ -26,12 +27,15 @@ def directory(package: str) -> Path:
     return (CHECKOUT / PACKAGES[package] if CHECKOUT else _PARENT) / package
 
 
-def child_command(entry_point: str, *arguments: object) -> list[str]:
+def child_command(entry_point: str, *arguments: object, isolated: bool = False) -> list[str]:
     """Return the command of a new Python process that calls `entry_point`, which has the form `module:function`.
 
     The function gets the arguments as strings, and its result is the exit status. `-P` keeps the working
-    directory's files from being imported.
+    directory's files from being imported. An `isolated` child may import only Balsa and the standard library. It
+    ignores Python's variables, which are meant for the user's programs, unless Balsa itself is on PYTHONPATH.
     """
     module, function = entry_point.split(":")
     program = f"import sys; from {module} import {function}; sys.exit({function}(*sys.argv[1:]))"
-    return [sys.executable, "-P", "-c", program, *map(str, arguments)]
+    paths = map(os.path.realpath, os.environ.get("PYTHONPATH", "").split(os.pathsep))
+    flags = "-EP" if isolated and str(_PARENT) not in paths else "-P"
+    return [sys.executable, flags, "-c", program, *map(str, arguments)]

@@ -165,7 +165,7 @@ def _as_the_user(command: list[str]) -> list[str]:
     uid, gid = map(_outside_id, ("uid_map", "gid_map"))
     if not (uid and _is_rootless() and shutil.which(command[0])):
         return command
-    return child_command(f"{__name__}:_execute_as", uid, gid, *command)
+    return child_command(f"{__name__}:_execute_as", uid, gid, *command, isolated=True)
 
 
 def _execute_as(uid: str, gid: str, *command: str) -> None:

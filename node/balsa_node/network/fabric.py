@@ -248,7 +248,10 @@ def _become_holder(directory: Path, writer: int, lifeline: int | None) -> int:
         if lifeline is not None:
             linux.tie_to(4)
         # The holder gets an interpreter of its own, because a fork would keep all of the launcher's memory.
-        os.execv(sys.executable, child_command("balsa_node.network.holder:main", directory.absolute()))
+        os.execv(
+            sys.executable,
+            child_command("balsa_node.network.holder:main", directory.absolute(), isolated=True),
+        )
     except BaseException as error:
         with contextlib.suppress(OSError):
             os.write(3, str(error).encode()[:1000])

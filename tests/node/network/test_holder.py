@@ -73,7 +73,7 @@ def test_the_holder_inherits_only_its_pipes(
         ["null"] * 3 + ["pipe", "pipe" if has_lifeline else "null"],
         [4] if has_lifeline else [],
     )
-    assert kernel.program[1] == child_command("balsa_node.network.holder:main", "/network")
+    assert kernel.program[1] == child_command("balsa_node.network.holder:main", "/network", isolated=True)
     assert (kernel.settings["closed"][0], os.get_inheritable(kernel.pipes[-1][1])) == (5, has_lifeline)
 
 

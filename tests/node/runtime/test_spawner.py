@@ -13,7 +13,7 @@ from balsa_node.runtime.process.shim_client import Spawner
 
 
 async def test_one_that_only_begins_to_start_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shim_client, "child_command", lambda _: ["sleep", "60"])
+    monkeypatch.setattr(shim_client, "child_command", lambda _, isolated: ["sleep", "60"])
     spawner = Spawner()
     spawner.start()
     process = spawner._process

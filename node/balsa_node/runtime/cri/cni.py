@@ -51,7 +51,9 @@ class CniServer:
     def start(self) -> None:
         for each in (self.bin, self.conf):
             each.mkdir(parents=True, exist_ok=True)
-        command = child_command("balsa_node.runtime.cri.cni_plugin:main", self._directory, SOCKET)
+        command = child_command(
+            "balsa_node.runtime.cri.cni_plugin:main", self._directory, SOCKET, isolated=True
+        )
         _write_program(self.bin / NAME, f"exec {shlex.join(command)}")
         # Runtimes want one for the loopback interface too, which is up already.
         _write_program(self.bin / "loopback", f"""echo '{{"cniVersion":"{VERSION}"}}'""")

@@ -53,7 +53,7 @@ class Spawner:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
-                child_command("balsa_node.runtime.process.shim.spawner:main"),
+                child_command("balsa_node.runtime.process.shim.spawner:main", isolated=True),
                 stdin=theirs.fileno(),
                 cwd="/",
             )

@@ -91,7 +91,7 @@ class Containerd:
         command = [program, *arguments, str(self._network.lifeline_pid)]
         with self.log.open("ab") as log:
             made = await asyncio.create_subprocess_exec(
-                *child_command(f"{keeper.__name__}:main", *command),
+                *child_command(f"{keeper.__name__}:main", *command, isolated=True),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
