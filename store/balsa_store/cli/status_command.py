@@ -11,7 +11,7 @@ import argparse
 import asyncio
 import ssl
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -32,10 +32,10 @@ Show every member of a store, in the form of `etcdctl endpoint status`. Members 
 standard error, and the exit status is 1 then."""
 
 
-def main(argv: list[str]) -> int:
+def main(argv: list[str], spell: Callable[[str], str] = str) -> int:
     args = _parser().parse_args(argv)
     try:
-        return asyncio.run(_run(args))
+        return asyncio.run(_run(args, spell))
     except (StoreError, FatalError, CertsError, ValueError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
@@ -57,7 +57,7 @@ class _Report:
     members: Sequence[MemberInfo] = ()  # the members that this one knows
 
 
-async def _run(args: argparse.Namespace) -> int:
+async def _run(args: argparse.Namespace, spell: Callable[[str], str] = str) -> int:
     reports = await _survey(args)
     members = [member for report in reports for member in report.members]
     names = {report.id: report.name for report in members}
@@ -86,7 +86,7 @@ async def _run(args: argparse.Namespace) -> int:
             print(f"{names[leader]} leads in term {term}", file=sys.stderr)
     for alarm in sorted({error for _, status in answered for error in status.errors}):
         if meaning := alarms.explained(alarm, names) or alarms.remedy(alarm):
-            print(meaning, file=sys.stderr)
+            print(spell(meaning), file=sys.stderr)
     return int(len(answered) < len(reports))
 
 

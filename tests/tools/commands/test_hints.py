@@ -3,11 +3,13 @@
 import ast
 import io
 import re
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from balsa_launcher.lifecycle.progress import Progress
-from balsa_tools.commands import COMMANDS, hints, selection
+from balsa_store.cli import status_command
+from balsa_tools.commands import COMMANDS, env, hints, parser, selection
 from tests.support.layout import ROOT, source_files
 
 
@@ -68,6 +70,17 @@ def test_messages_and_progress_lines_name_the_cluster(capsys):
     progress.say("balsa status")
     progress.warn("balsa why")
     assert out.getvalue() == "balsa --name two status\n  ! balsa --name two why\n"
+
+
+def test_the_remedy_of_an_alarm_names_the_cluster(monkeypatch, capsys):
+    status = Mock(member_id=1, leader=1, raft_term=1, errors=["memberID:1 alarm:NOSPACE"])
+    monkeypatch.setattr(env, "lead_to_own_store", lambda _: None)
+    monkeypatch.setattr(status_command, "_survey", AsyncMock(return_value=[Mock(status=status, members=())]))
+    monkeypatch.setattr(
+        status_command.status_table, "row", lambda *_: status_command.status_table.SHORT_COLUMNS
+    )
+    assert parser.run(["store", "status"]) == 0
+    assert "`balsa --name two store alarm disarm`" in capsys.readouterr().err
 
 
 def _string_literals(tree: ast.AST):

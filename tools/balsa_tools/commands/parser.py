@@ -48,7 +48,7 @@ def run(words: list[str]) -> int:
 
         env.lead_to_own_store(words)
         if words[0] == "store" and words[1:] and words[1] in store_cli.COMMANDS:
-            return store_cli.main(words[1:])
+            return store_cli.main(words[1:], as_typed)
         return load(words[0])(words[1:])
     args = _parse(words)
     if _BY_NAME[args.command_name].is_global:
