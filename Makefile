@@ -151,7 +151,7 @@ lock: ## write requirements.lock for every supported Python (with newer versions
 
 # Only the source is searched, without its hidden directories, because a cluster's volumes can contain Python code too.
 clean: down ## delete everything that was installed and built
-	rm -rf .venv build *.egg-info control_plane/api/_build control_plane/balsa_control_plane/api/native/*.so
+	rm -rf .venv build *.egg-info $(addprefix control_plane/balsa_control_plane/api/,_build native/*.so)
 	rm -rf __pycache__ .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
 	find scripts $(wildcard docs examples) $(dir $(wildcard */__init__.py */balsa_*)) \
 		-name '.*' -prune -o -type d -name __pycache__ -prune -exec rm -rf {} +
