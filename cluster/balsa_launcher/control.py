@@ -193,6 +193,7 @@ class Status(TypedDict):
     standby_pid: NotRequired[int]
     helper_pids: NotRequired[dict[str, int]]  # of processes outside the plan, such as dns-standby
     takeovers: NotRequired[int]
+    client_faults: NotRequired[list[Lease]]
     run: NotRequired[str]
     code: NotRequired[Identity]
     without_ipv6: NotRequired[str]
@@ -206,6 +207,8 @@ class Lease(TypedDict):
     fault: str
     processes: list[str]
     left_s: float
+    clients: NotRequired[list[str]]  # the selectors of a fault of the store's clients
+    effects: NotRequired[list[str]]  # what that fault has done so far, as sentences
 
 
 class _Pending(TypedDict):

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
+from balsa_base.program import client_faults
 from balsa_base.program.faults import Renewal
 
 MAX_LEASE_S = 24 * 3600.0
@@ -38,6 +39,8 @@ class Fault:
     pods: tuple[str, ...] = ()  # those that are paused or get new credentials, as NAMESPACE/NAME
     between: tuple[str, ...] = ()  # the two sides of a link, each as NAMESPACE/SELECTOR
     renewal: Renewal | None = None
+    clients: tuple[str, ...] = ()  # of the store, as selectors of `balsa_base.program.client_faults`
+    key: str = ""  # the prefix of the keys that a fault of clients concerns
 
     def hooks(self) -> dict[str, Any]:
         """Return the fault's settings for its process, as arguments of `balsa_base.program.faults.Faults`."""
@@ -59,6 +62,7 @@ class Fault:
             self.mode if self.kind in KINDS and "mode" in KINDS[self.kind].options else "",
             ", ".join(self.pods),
             " to ".join(self.between),
+            f"key {self.key}" if self.key else "",
         ]
         return self.kind + "".join(f" ({each})" for each in details if each)
 
@@ -78,6 +82,7 @@ class Kind:
     is_leased: bool = True  # if false, it is one request to the API, and there is nothing to undo
     is_graceful: bool = False  # pods get their grace period, so a sound application loses no request
     of_link: bool = False  # it acts on the packets between its pods and those of the option `to`
+    of_clients: bool = False  # its target is a client of the store, and all members inject it
     takes_bare_pods: bool = False  # it also strikes pods without a controller
     # If this is false, a ready replica with the fault counts as healthy, and the others may be restarted.
     blocks_restarts: bool = True
@@ -94,9 +99,11 @@ OPTIONS = {  # as the help text shows them; a range is the default
     "wait": "30s",
     "grace": "1m",
     "only": "certificates",
+    "key": "PREFIX",
 }
 _OF_PODS = Kind(options=("namespace",), usual=(), of_pods=True, is_leased=False)
 _OF_LINK = replace(_OF_PODS, component="node", is_leased=True, of_link=True, takes_bare_pods=True)
+_OF_CLIENTS = Kind(component="store", options=("key",), usual=(), of_clients=True)
 KINDS = {
     "kill": Kind(
         help="the process is killed and held down; the supervisor is replaced at once",
@@ -226,6 +233,20 @@ KINDS = {
         takes_bare_pods=True,
     ),
     ROLLOUT: replace(_OF_PODS, help="a workload replaces all its pods", is_graceful=True),
+    client_faults.LOSE_REPLY: replace(
+        _OF_CLIENTS, help="a client's next write is applied, and its reply is lost"
+    ),
+    client_faults.CLIENT_DELAY: replace(
+        _OF_CLIENTS, help="a client's requests or replies are late", options=("delay", "direction")
+    ),
+    client_faults.CLIENT_CUT: replace(_OF_CLIENTS, help="a client's connections are reset", options=()),
+    client_faults.CLIENT_DROP: replace(_OF_CLIENTS, help="a client's connections go silent", options=()),
+    client_faults.EXPIRE_LEASE: replace(_OF_CLIENTS, help="a client is cut off until its lease has expired"),
+    client_faults.COMPACT_WATCH: replace(
+        _OF_CLIENTS, help="a client's watch breaks, and its revision is compacted"
+    ),
+    client_faults.DELAY_WATCH: replace(_OF_CLIENTS, help="a client's new watch begins only after a write"),
+    client_faults.STALE_READ: replace(_OF_CLIENTS, help="a member that lags serves serializable reads"),
     TIME_SKIP: Kind(
         help="the cluster's timers fire as if this much time had passed",
         options=("wait",),

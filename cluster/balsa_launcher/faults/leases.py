@@ -4,7 +4,7 @@ killed.
 
 What is wrong with a process is worked out again from all its leases at each change, so they may end in any order. A
 process has at most one lease of each kind, and one for its link to each member of the store. Together with
-_MAX_LINKS for the links between pods, that bounds their number.
+_MAX_LINKS for the links between pods and _MAX_CLIENT_FAULTS for the store's clients, that bounds their number.
 """
 
 from __future__ import annotations
@@ -14,19 +14,21 @@ import os
 import select
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from balsa_base.program import faults, logs
+from balsa_base.program.client_faults import ARMED, DISARMED, ClientFault
 from balsa_base.program.overload import stretched
 from balsa_launcher import control
 from balsa_launcher.components.child import Child, State
 from balsa_launcher.components.plan import Process
-from balsa_launcher.errors import ClusterError, NoSuchProcess
-from balsa_launcher.faults import link
+from balsa_launcher.errors import NO_OWN_STORE, ClusterError, NoSuchProcess
+from balsa_launcher.faults import journals, link
 from balsa_launcher.faults.cable import Cable
 from balsa_launcher.faults.kinds import KINDS, MACHINE, MAX_LEASE_S, POD_PAUSE, POWER_LOSS, Fault
 from balsa_launcher.home import Home
@@ -38,6 +40,7 @@ from balsa_node.runtime.leftovers import end_pods
 POLL_INTERVAL_S = 0.2  # this often, ended holders are detected and failed heals are retried
 _POWER_LOSS_S = 2.0  # for members to drop their data; the supervisor does nothing else meanwhile
 _MAX_LINKS = 16  # each has a process
+_MAX_CLIENT_FAULTS = 32
 _RESUMABLE = ("kill", "pause", "node-loss")
 
 log = logs.get("supervisor")
@@ -61,6 +64,7 @@ class Lease:
     ends_at: float
     holder: int | None  # a pidfd
     link_process: link.Link | None = None
+    journal: Path | None = None  # A fault of clients has one.
 
     def is_over(self, now: float) -> bool:
         if self.holder is not None and linux.has_ended(self.holder):
@@ -71,12 +75,16 @@ class Lease:
 
     def as_json(self) -> control.Lease:
         left_s = max(0.0, self.ends_at - time.monotonic())
-        return {
+        described: control.Lease = {
             "id": self.id,
             "fault": str(self.fault),
             "processes": list(self.processes),
             "left_s": round(left_s, 1),
         }
+        if self.journal is not None:
+            described["clients"] = list(self.fault.clients)
+            described["effects"] = journals.effects(self.journal)
+        return described
 
 
 class Leases:
@@ -106,13 +114,15 @@ class Leases:
             raise ClusterError(f"the request is malformed: {error}") from error
         chosen = [lease for lease in self._held.values() if lease.id in ids]
         if request["op"] == "heal":
-            for lease in chosen:
-                self._end_lease(lease)
+            return {"faults": [self._end_lease(lease) for lease in chosen]}
         return {"faults": [lease.as_json() for lease in chosen]}
 
     def of(self, process: str) -> list[str]:
-        """List the faults that are in force on a process."""
-        return [str(lease.fault) for lease in self._leases_on(process)]
+        """List the faults that are in force on a process. A fault of its clients does not impair it."""
+        return [str(lease.fault) for lease in self._leases_on(process) if lease.journal is None]
+
+    def of_clients(self) -> list[control.Lease]:
+        return [lease.as_json() for lease in self._held.values() if lease.journal is not None]
 
     def is_cut_off(self, process: str) -> bool:
         return any(_cuts_off(each.fault) for each in self._leases_on(process))
@@ -175,18 +185,27 @@ class Leases:
             )
         if held := self._extendable(asked):
             return self._extend(held, asked)
+        journal = None
+        if asked.fault.kind in KINDS and KINDS[asked.fault.kind].of_clients:
+            asked = replace(asked, processes=self._members_for(asked.fault))
+            journal = journals.new_path(self._home.faults)
         self._validate_request(asked)
         try:
             holder = linux.pidfd_open(asked.holder) if asked.holder else None
         except (OSError, OverflowError) as error:
             raise ClusterError(f"there is no process {asked.holder} that could hold the fault") from error
-        lease = Lease(next(self._ids), asked.fault, asked.processes, time.monotonic() + asked.for_s, holder)
+        ends_at = time.monotonic() + asked.for_s
+        lease = Lease(next(self._ids), asked.fault, asked.processes, ends_at, holder, journal=journal)
         self._held[lease.id] = lease
         log.info("fault begins", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
         try:
+            if journal is not None:
+                journals.create(journal)
             for name in lease.processes:
                 self._apply(name)
                 self._pause_or_kill(name, lease.fault.kind, asked.is_graceful)
+            if journal is not None:
+                journals.await_members(journal, ARMED, self._running_pids(lease))
             if lease.fault.kind == POWER_LOSS:
                 self._await_power_loss(lease.processes)
             if KINDS[lease.fault.kind].of_link:
@@ -196,6 +215,25 @@ class Leases:
             self._end_lease(lease)
             raise ClusterError(f"cannot inject {lease.fault}: {error}") from error
         return lease.id
+
+    def _members_for(self, fault: Fault) -> tuple[str, ...]:
+        """Return the members of the store, which all get a fault of clients. Raises ClusterError."""
+        members = tuple(
+            name for name, child in self._children().items() if child.process.component == "store"
+        )
+        if not members:
+            raise ClusterError(f"{fault.kind} acts inside the store: {NO_OWN_STORE}")
+        if not fault.clients:
+            raise ClusterError(f"{fault.kind} needs a client of the store")
+        if sum(lease.journal is not None for lease in self._held.values()) >= _MAX_CLIENT_FAULTS:
+            raise ClusterError(
+                f"the store's clients have {_MAX_CLIENT_FAULTS} faults already; `balsa chaos heal` removes them"
+            )
+        return members
+
+    def _running_pids(self, lease: Lease) -> list[int]:
+        children = filter(None, map(self._children().get, lease.processes))
+        return [child.pid for child in children if child.pid and child.state is not State.PAUSED]
 
     def _extend(self, held: Lease, asked: Injection) -> int:
         """Replace a lease by one with a new end, and return its ID. The new ID renews the supervisor's standby."""
@@ -223,6 +261,8 @@ class Leases:
             raise ClusterError(f"{kind!r} is no fault of processes, or none is named")
         if not 0 <= asked.for_s <= MAX_LEASE_S:
             raise ClusterError(f"a fault lasts {MAX_LEASE_S / 3600:.0f} hours at most")
+        if KINDS[kind].of_clients:  # A member that is down gets the fault when it starts.
+            return
         for name in asked.processes:
             child = self._children().get(name)
             if child is None or not child.pid:
@@ -282,7 +322,8 @@ class Leases:
                 )
             child.killed_pid = child.pid
 
-    def _end_lease(self, lease: Lease) -> None:
+    def _end_lease(self, lease: Lease) -> control.Lease:
+        """End a fault, and return its last description."""
         del self._held[lease.id]
         if lease.holder is not None:
             os.close(lease.holder)
@@ -293,7 +334,7 @@ class Leases:
                 log.error("cannot remove the rules of a fault", id=lease.id, reason=error)
         for name in lease.processes:
             self._try_heal_process(name)
-            if (child := self._children().get(name)) is None:
+            if (child := self._children().get(name)) is None or lease.journal is not None:
                 continue
             # The fault caused its crashes, so there is no backoff.
             child.due, child.delay_s = child.down_until, 0.0
@@ -302,6 +343,13 @@ class Leases:
                 if reboots or not self._has_pausing_lease(child.process):
                     self._signal(name, "SIGKILL" if reboots else "SIGCONT")
         log.info("fault ends", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
+        if lease.journal is None:
+            return lease.as_json()
+        journals.await_members(lease.journal, DISARMED, self._running_pids(lease))
+        described = lease.as_json()
+        with suppress(OSError):
+            lease.journal.unlink()
+        return described
 
     def _has_pausing_lease(self, process: Process) -> bool:
         kinds = (KINDS[lease.fault.kind] for lease in self._leases_on(process.name))
@@ -327,6 +375,8 @@ class Leases:
         hooks = {key: value for lease in leases for key, value in lease.fault.hooks().items()}
         if peers := [lease.fault.peer for lease in leases if lease.fault.peer]:
             hooks["cut_peers"] = peers
+        if of_clients := [_for_members(lease.fault, lease.journal) for lease in leases if lease.journal]:
+            hooks["client_faults"] = of_clients
         if child is not None:
             child.down_until = max(
                 (each.ends_at for each in leases if KINDS[each.fault.kind].kills), default=0.0
@@ -359,6 +409,12 @@ def end_timed_absence(home: Home, process: str, call: Callable[[control.Faults],
     held = send({"op": "faults"})["faults"]
     ids = [each["id"] for each in held if each["fault"] in _RESUMABLE and each["processes"] == [process]]
     return bool(ids and send({"op": "heal", "ids": ids})["faults"])
+
+
+def _for_members(fault: Fault, journal: Path) -> dict[str, Any]:
+    return asdict(
+        ClientFault(fault.kind, journal.name, fault.clients, fault.key, fault.delay_s, fault.direction)
+    )
 
 
 def _cuts_off(fault: Fault) -> bool:

@@ -83,6 +83,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
             **cast(control.Status, self.facts),
             "by_load": self.numbers.shown(),
             "processes": [self._child_status(each) for each in self.children.values()],
+            "client_faults": self.leases.of_clients() if self.leases is not None else [],
         }
 
     def _child_status(self, child: Child) -> control.ProcessStatus:

@@ -1,7 +1,8 @@
 """What every program of Balsa has: flags, structured logs, the process shell, health and metrics.
 
 the process      process, flags, logs, redaction, output (`-o`), exits, shortage, watchdog, faults, waiting (polls),
-                 upstream_flags (those of etcd and Kubernetes that Balsa lacks), go_flags (pflag's rules)
+                 upstream_flags (those of etcd and Kubernetes that Balsa lacks), go_flags (pflag's rules),
+                 client_faults (what the store's members share about one)
 other processes  process_table (from /proc), child_process (running a program), file_locks
 its files        user_directories, input_files, durability (syncing to disk), manual (its paths in messages),
                  installation (its packages, and child processes that run them)

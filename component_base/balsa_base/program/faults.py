@@ -23,6 +23,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from balsa_base.program.client_faults import ClientFault
+
 VARIABLE = "BALSA_FAULTS"
 SIGNAL = signal.SIGURG  # a process that has no handler yet ignores it
 CUT_INTERVAL_S = 0.05
@@ -52,6 +54,7 @@ class Faults:
     `cut_peers` are the members of the store with which it exchanges no messages. With `drained`, its node stays
     cordoned, and `paused_pods` are the pods of that node that the supervisor has stopped. The renewals are given as
     the fields of a `Renewal`. With `power_loss`, a member of the store drops what it has not synced, and dies.
+    Its `client_faults` are given as the fields of a `ClientFault`.
     """
 
     def __init__(
@@ -70,6 +73,7 @@ class Faults:
         token_renewal: Mapping[str, Any] | None = None,
         secret_renewal: Mapping[str, Any] | None = None,
         power_loss: bool = False,
+        client_faults: Iterable[Mapping[str, Any]] = (),
     ) -> None:
         self.deaf = deaf
         self.mute = mute
@@ -85,6 +89,9 @@ class Faults:
         self.token_renewal = Renewal(**token_renewal) if token_renewal else None
         self.secret_renewal = Renewal(**secret_renewal) if secret_renewal else None
         self.power_loss = power_loss
+        self.client_faults = tuple(
+            ClientFault(**{**fields, "clients": tuple(fields["clients"])}) for fields in client_faults
+        )
         self.network = deaf or mute or delay_s > 0 or bool(self.cut_peers)
 
     def is_deaf_to(self, peer: str) -> bool:

@@ -182,6 +182,21 @@ class MvccStore:
         finally:
             self._read_floors.remove(floor)
 
+    def reading_as_of(
+        self, request: RangeRequest | TxnRequest, now: int
+    ) -> Steps[RangeResponse | TxnResponse]:
+        """Answer a valid read as the store did when it was at the revision `now`, which must not be compacted."""
+        floor = self.compact_revision
+        self._read_floors.append(floor)
+        try:
+            if isinstance(request, RangeRequest):
+                revision = read_revision(request.revision, now, floor)
+                return (yield from reading_range(self.index, self.log, request, revision, now))
+            plan = yield from planning(self.index, self.log, request, now)
+            return (yield from self._read_plan_in_steps(plan, now, floor))
+        finally:
+            self._read_floors.remove(floor)
+
     def deleting(self, request: DeleteRangeRequest) -> Steps[DeleteRangeResponse]:
         """Delete a range of keys as one revision, yielding between slices."""
         check_delete(request)

@@ -4,6 +4,7 @@
     unsynced  is behind: it starts in the past, or its stream's outbox was full; gets changes from history, in
               turns of bounded size, whenever its stream has room, until it is synced
     paused    gets nothing until its permission is confirmed (see `balsa_store.service.watch_admission`)
+    withheld  gets nothing until an injected fault releases it (see `balsa_store.traffic.faults`)
 
 Watchers get whole revisions in order, each once: `next_revision` of a watcher is the first change it has not
 been given. A stream that does not drain its outbox holds back only its own watchers; when what they need is
@@ -151,7 +152,37 @@ class WatchHub:
         stream.unsynced.pop(watcher, None)
         stream.unconfirmed.pop(watcher, None)
         stream.paused.discard(watcher)
+        stream.withheld.discard(watcher)
         return True
+
+    # -- for injected faults --
+
+    def withhold(self, watcher: Watcher) -> None:
+        """Stop delivering to a watcher. Call this when the hub has been told of all revisions."""
+        if watcher.stream.watchers.get(watcher.id) is watcher:
+            self._suspend(watcher)
+            watcher.stream.withheld.add(watcher)
+
+    def release(self, watcher: Watcher) -> None:
+        """Let a withheld watcher continue where it was stopped."""
+        if watcher in watcher.stream.withheld:
+            watcher.stream.withheld.remove(watcher)
+            self._resume(watcher)
+
+    def forget(self, watcher: Watcher) -> None:
+        """Remove a watcher without a response to its client."""
+        self._remove(watcher.stream, watcher.id)
+
+    def _suspend(self, watcher: Watcher) -> None:
+        if watcher.synced:
+            self._fall_behind(watcher, max(watcher.next_revision, self._store.revision + 1))
+        watcher.stream.unsynced.pop(watcher, None)
+
+    def _resume(self, watcher: Watcher) -> None:
+        stream = watcher.stream
+        if watcher not in stream.paused and watcher not in stream.withheld:
+            stream.unsynced[watcher] = None
+            stream.wake()
 
     # -- watchers whose permission is not confirmed yet --
 
@@ -163,9 +194,7 @@ class WatchHub:
         """Stop delivering to the unconfirmed watchers. Call this when the hub has been told of all revisions."""
         for stream in self._streams:
             for watcher in stream.unconfirmed:
-                if watcher.synced:
-                    self._fall_behind(watcher, max(watcher.next_revision, self._store.revision + 1))
-                stream.unsynced.pop(watcher, None)
+                self._suspend(watcher)
                 stream.paused.add(watcher)
 
     def confirm(self, watcher: Watcher, refusal: str | None) -> None:
@@ -179,8 +208,7 @@ class WatchHub:
             stream.put(WatchResponse(watcher.id, self._store.revision, canceled=True, cancel_reason=refusal))
         elif watcher in stream.paused:
             stream.paused.remove(watcher)
-            stream.unsynced[watcher] = None
-            stream.wake()
+            self._resume(watcher)
 
     # -- new changes --
 
@@ -348,7 +376,7 @@ class WatchHub:
 
     def _send_progress_if_synced(self, stream: WatchStream) -> None:
         # The notification promises that all events up to its revision were sent, which is false for these.
-        if not stream.progress_wanted or stream.unsynced or stream.paused:
+        if not stream.progress_wanted or stream.unsynced or stream.paused or stream.withheld:
             return
         stream.progress_wanted = False
         have_begun = all(

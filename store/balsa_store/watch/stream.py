@@ -115,6 +115,7 @@ class WatchStream:
         self.unsynced: dict[Watcher, None] = {}  # in the order of their turns
         self.unconfirmed: dict[Watcher, None] = {}  # authorized by users and roles that may be out of date
         self.paused: set[Watcher] = set()  # unconfirmed watchers that are neither synced nor unsynced
+        self.withheld: set[Watcher] = set()  # those that a fault keeps from being synced or unsynced
         self._outbox: deque[WatchResponse] = deque()
         self._events = 0
         self._size_bytes = 0

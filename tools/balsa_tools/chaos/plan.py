@@ -33,7 +33,7 @@ MAX_CHECKS = 32
 MAX_WAIT_S = 3600.0
 DEFAULT_MINUTES = 2
 DEFAULTS = {"for": "3s..10s", "delay": OPTIONS["delay"], "offset": OPTIONS["offset"]}
-HEADS = {"faults": ("kind", "target", "selector"), "checks": ("url", "object", "python")}
+HEADS = {"faults": ("kind", "target", "selector", "client"), "checks": ("url", "object", "python")}
 HEADS["invariants"] = HEADS["checks"]
 
 
@@ -154,6 +154,7 @@ def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
         wording=wording,
         grace_s=words.seconds("grace", given.get("grace", OPTIONS["grace"]), MAX_WAIT_S),
         only_certificates="only" in given and bool(words.choice("only", given["only"], [OPTIONS["only"]])),
+        key=given.get("key", ""),
     )
     return fault.complete(parsed)
 

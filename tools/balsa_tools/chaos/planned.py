@@ -44,6 +44,7 @@ class Entry:
     wording: str = ON_PROCESSES  # how it is described, with the fields that `Strike` fills in
     grace_s: float = 60.0  # pods have this long to read a renewed credential
     only_certificates: bool = False  # of their Secrets, only those with a certificate that they serve
+    key: str = ""  # the prefix of the keys that a fault of the store's clients concerns
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,6 +97,8 @@ class Schedule:
         """
         if catalog.KINDS[entry.kind].breaks_nothing:
             return drawn(entry, (), rng)
+        if KINDS[entry.kind].of_clients:  # It breaks no process, so no limit applies.
+            return drawn(entry, candidates(entry, self._processes), rng)
         room = Counter(self._limits)
         if self._is_power_cut(entry):
             room["store"] = Counter(self._processes.values())["store"]
@@ -125,7 +127,7 @@ class Schedule:
         return (entry.kind, entry.target) == (POWER_LOSS, "all") and not is_limited
 
     def _components_broken_by(self, strike: Strike) -> list[str]:
-        if catalog.KINDS[strike.fault.kind].breaks_nothing:
+        if catalog.KINDS[strike.fault.kind].breaks_nothing or KINDS[strike.fault.kind].of_clients:
             return []
         if KINDS[strike.fault.kind].of_pods:
             return [PODS] * (strike.entry.count or 1)
@@ -155,11 +157,15 @@ def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
 def candidates(entry: Entry, processes: Processes) -> list[str]:
     """List the processes that an entry of the plan may target. Raises BadPlan."""
     fitting = {name: of for name, of in processes.items() if _can_strike(entry, of)}
+    if "store" not in processes.values() and KINDS[entry.kind].of_clients:
+        raise BadPlan(f"{entry.kind} acts inside the store: {NO_OWN_STORE}")
     if "store" not in processes.values() and "store" in (
         KINDS[entry.kind].component,
         entry.target.partition("-")[0],
     ):
         raise BadPlan(f"{entry.kind} cannot strike the store: {NO_OWN_STORE}")
+    if KINDS[entry.kind].of_clients:  # The supervisor arms it in all members.
+        return []
     if KINDS[entry.kind].component == MACHINE and not fitting:
         raise BadPlan(f"{entry.kind} needs several control-plane machines; see `balsa token --control-plane`")
     if entry.leader:
@@ -193,5 +199,5 @@ def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:
     delay_s, offset_s, for_s = (
         round(rng.uniform(*each), 3) for each in (entry.delay_s, entry.offset_s, entry.for_s)
     )
-    fault = Fault(entry.kind, delay_s, offset_s, entry.direction, entry.mode)
+    fault = Fault(entry.kind, delay_s, offset_s, entry.direction, entry.mode, key=entry.key)
     return Strike(entry, fault, tuple(processes), for_s, rng.getrandbits(32))

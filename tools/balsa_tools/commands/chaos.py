@@ -42,12 +42,13 @@ from balsa_tools.commands.parser import complain
 SEEDS = 1_000_000  # random seeds stay below this, so that they are short enough to type
 _KINDS = "\n".join(
     f"  {name + ' ' + catalog.KINDS[name].usage:<22}"
-    f"{' '.join(f'{each}={OPTIONS[each]}' for each in kind.options if each != 'namespace'):<30}{kind.help}"
+    f"{' '.join(f'{each}={OPTIONS[each]}' for each in kind.options if each != 'namespace'):<29} {kind.help}"
     for name, kind in KINDS.items()
 )
 EPILOG = f"""\
 a fault is 'KIND [TARGET] [leader] [count=N] [for=3s..10s] [OPTION]'; a target is a process, a component,
-all, or a control-plane machine; a selector may be a workload, and takes namespace=default:
+all, or a control-plane machine; a selector may be a workload, and takes namespace=default; a client of the
+store is all, a PID, a program's name, user/NAME, pod/NAME, or a selector:
 {_KINDS}
 
 examples:
@@ -59,6 +60,7 @@ examples:
   balsa chaos -f plan.yaml
   balsa chaos --observe --history history.json
   balsa chaos inject partition store leader for=30s
+  balsa chaos inject lose-reply my-service key=/jobs/
 
 exit status: 0 passed, 1 failed, 2 invalid plan, 3 inconclusive, 130 interrupted
 """
@@ -311,7 +313,8 @@ def _inject(args: Namespace) -> int:
         print_result(args, *answer)
         return 0
     lease, struck = kind.land(landing)
-    is_elsewhere = any(strikes.place_of(client, each, entry.kind)[0] for each in struck if lease)
+    processes = struck if lease and not KINDS[entry.kind].of_clients else []
+    is_elsewhere = any(strikes.place_of(client, each, entry.kind)[0] for each in processes)
     remedy = "balsa chaos heal" if is_elsewhere else f"balsa chaos heal {lease}"
     lasting = f" for {strike.for_s:g} s; `{remedy}` ends it sooner" if lease else ""
     print_result(args, {"id": lease, "struck": struck}, [f"{strike.fault} {', '.join(struck)}{lasting}"])
@@ -321,7 +324,8 @@ def _inject(args: Namespace) -> int:
 def _list_faults(args: Namespace) -> int:
     answer = _of_all_machines({"op": "faults"})
     lines = [
-        f"{each['id']}: {_describe_fault(each)}, for {each['left_s']:.0f} s more" for each in answer["faults"]
+        f"{each['id']}: {_describe_fault(each)}, for {each['left_s']:.0f} s more{_describe_effects(each)}"
+        for each in answer["faults"]
     ]
     print_result(args, answer, lines or ["no fault is in force"])
     return 0
@@ -330,7 +334,7 @@ def _list_faults(args: Namespace) -> int:
 def _heal_faults(args: Namespace) -> int:
     request: control.Faults = {"op": "heal", "ids": args.ids} if args.ids else {"op": "heal"}
     answer = _of_all_machines(request)
-    lines = [f"healed {_describe_fault(each)}" for each in answer["faults"]]
+    lines = [f"healed {_describe_fault(each)}{_describe_effects(each)}" for each in answer["faults"]]
     print_result(args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"])
     return 0
 
@@ -351,8 +355,14 @@ def _of_all_machines(request: control.Faults) -> dict[str, list[control.Lease]]:
     return {"faults": found}
 
 
+def _describe_effects(lease: control.Lease) -> str:
+    if "effects" not in lease:
+        return ""
+    return "".join(f"\n    {effect}" for effect in lease["effects"] or ["it has affected no client"])
+
+
 def _describe_fault(lease: control.Lease) -> str:
-    names = lease["processes"]
+    names = lease.get("clients") or lease["processes"]
     if lease["fault"].startswith(f"{MACHINE}-"):
         names = [names[0].rpartition("/")[0] or "this machine"]
     return f"{lease['fault']} {', '.join(names)}"

@@ -354,6 +354,9 @@ def _print_summary(
         for fault in row.get("faults", ()):
             if fault not in ("kill", "pause", "node-loss"):  # the remark on its absence says all
                 say(f"{row['name']} has the fault {fault}; `balsa chaos heal` removes it")
+    for lease in status.get("client_faults", ()):
+        clients = ", ".join(lease["clients"])
+        say(f"the store's clients ({clients}) have the fault {lease['fault']}; `balsa chaos heal` removes it")
     for remark in filter(None, remarks):
         say(remark)
     if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:

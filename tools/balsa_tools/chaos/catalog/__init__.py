@@ -3,6 +3,7 @@
     processes.py  faults of processes, nodes and machines      pods.py    pod-kill, pod-pause and pod-oom
     graceful.py   rollout, pod-delete and drain                links.py   link-cut and link-delay
     skip.py       time-skip                                    restart.py pod-restart
+    clients.py    faults of the store's clients
     token_renew.py and secret_renew.py, with what they know in `balsa_tools/chaos/credentials`
     callers.py    what link-cut and pod-restart demand of the pods that call a dependency
 
@@ -16,6 +17,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.faults import kinds
+from balsa_tools.chaos.catalog.clients import ClientFault
 from balsa_tools.chaos.catalog.graceful import Drain, PodDelete, Rollout
 from balsa_tools.chaos.catalog.links import LinkCut, LinkDelay
 from balsa_tools.chaos.catalog.pods import PodKill, PodOom, PodPause
@@ -49,7 +51,9 @@ _CLASSES: tuple[type[FaultKind], ...] = (
 )
 _NAMED = {each.name: each for each in _CLASSES}
 KINDS: Mapping[str, type[FaultKind]] = _NAMED | {
-    name: ProcessFault for name in kinds.KINDS if name not in _NAMED
+    name: ClientFault if kind.of_clients else ProcessFault
+    for name, kind in kinds.KINDS.items()
+    if name not in _NAMED
 }
 
 

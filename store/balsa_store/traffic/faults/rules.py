@@ -1,0 +1,100 @@
+"""Decides which clients, keys and requests a fault concerns. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from balsa_base.program.client_faults import ALL, PID, POD, PROGRAM, USER
+from balsa_store.client.request_record import Client
+from balsa_store.mvcc import messages as kv
+from balsa_store.mvcc.index import TO_THE_END
+
+
+def selects(selectors: Collection[str], client: Client) -> bool:
+    """Tell whether one of these selectors names a client. None names a process of the cluster itself."""
+    if client.is_balsa:
+        return False
+    values = [
+        (PID, client.pid),
+        (PID, client.session),
+        (PROGRAM, client.program),
+        (USER, client.user),
+        (POD, client.pod),
+    ]
+    return ALL in selectors or any(f"{kind}/{value}" in selectors for kind, value in values if value)
+
+
+def narrowed(selectors: Collection[str], client: Client) -> str:
+    """Return the selector of one instance of an application, which may have several connections and processes.
+
+    Return "" for a client on another machine, whose instances cannot be told apart.
+    """
+    if client.pod:
+        return f"{POD}/{client.pod}"
+    if (session := f"{PID}/{client.session}") in selectors:
+        return session
+    return f"{PID}/{client.pid}" if client.pid else ""
+
+
+def overlaps(prefix: bytes, key: bytes, range_end: bytes) -> bool:
+    """Tell whether a key or a range of keys, in etcd's notation, includes a key with this prefix."""
+    if not range_end:
+        return key.startswith(prefix)
+    first = max(key, prefix)
+    return first.startswith(prefix) and (range_end == TO_THE_END or first < range_end)
+
+
+def executed(request: object, response: object) -> Iterator[tuple[object, object]]:
+    """Yield each operation that a request has carried out, with its response."""
+    if isinstance(request, kv.TxnRequest) and isinstance(response, kv.TxnResponse):
+        branch = request.success if response.succeeded else request.failure
+        # The response to a repeated named write may be that of another request.
+        for operation, answer in zip(branch, response.responses, strict=False):
+            yield from executed(operation.request, answer)
+    else:
+        yield request, response
+
+
+def changed_key(prefix: bytes, request: object, response: object) -> bytes | None:
+    """Return the key of a put or a deletion by which a request has changed the store below a prefix, if any."""
+    for step in executed(request, response):
+        match step:
+            case kv.PutRequest(key=key), kv.PutResponse() if key.startswith(prefix):
+                return key
+            case kv.DeleteRangeRequest(key=key, range_end=end), kv.DeleteRangeResponse(deleted=count):
+                if count and overlaps(prefix, key, end):
+                    return key
+    return None
+
+
+def leased_put(prefix: bytes, request: object, response: object) -> kv.PutRequest | None:
+    """Return a put by which a request has attached a lease to a key below a prefix, if any."""
+    for step in executed(request, response):
+        match step:
+            case kv.PutRequest() as put, kv.PutResponse() if put.lease and put.key.startswith(prefix):
+                return put
+    return None
+
+
+def reads(request: object) -> list[kv.RangeRequest]:
+    """Return the reads of a request that consists only of reads, in either branch. Otherwise return none."""
+    if isinstance(request, kv.RangeRequest):
+        return [request]
+    if not isinstance(request, kv.TxnRequest):
+        return []
+    operations = [operation.request for operation in (*request.success, *request.failure)]
+    found = [operation for operation in operations if isinstance(operation, kv.RangeRequest)]
+    return found if len(found) == len(operations) else []
+
+
+def accepts_stale(prefix: bytes, request: object) -> bool:
+    """Tell whether a request reads below a prefix, and a member may answer it without asking the leader."""
+    found = reads(request)
+    is_serializable = all(read.serializable for read in found)
+    return is_serializable and any(overlaps(prefix, read.key, read.range_end) for read in found)
+
+
+def reads_before(revision: int, request: object, response: object) -> bool:
+    """Tell whether a request has changed nothing, and has read at a revision before this one."""
+    operations = (operation for operation, _ in executed(request, response) if reads(request))
+    return any(isinstance(read, kv.RangeRequest) and 0 < read.revision < revision for read in operations)
