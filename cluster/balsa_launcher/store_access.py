@@ -82,14 +82,15 @@ class StoreAccess:
         return f'env -i PATH="$PATH" etcdctl {shlex.join(flags)}'
 
     def context(self) -> ssl.SSLContext:
-        """Build the store client's TLS context. Raises balsa_certs.errors.Unreadable."""
+        """Build the TLS context of one of Balsa's own clients. Raises balsa_certs.errors.Unreadable."""
         import ssl  # `balsa env` does without TLS
 
         from balsa_certs import tls
+        from balsa_store import own_client
 
         if not self.cafile:  # the store's URLs have no TLS
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        return tls.client_context(self.cafile, self.certfile or None, self.keyfile or None)
+        return own_client.marked(tls.client_context(self.cafile, self.certfile or None, self.keyfile or None))
 
     def login(self) -> Login | None:
         if not self.user:

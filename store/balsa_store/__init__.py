@@ -16,4 +16,5 @@ client/ is a client, which works with a real etcd too. It shares only messages w
 `errors` has the service's errors, and `alarms` explains a member's alarm.
 `data_version` has the versions of the data, and the capabilities of each.
 `certificate_login` has the header with which Balsa's client asks to be identified by its certificate.
+`own_client` marks the connections of Balsa's own processes.
 """

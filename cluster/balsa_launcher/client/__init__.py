@@ -25,7 +25,7 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
 from balsa_launcher.store_access import StoreAccess
 from balsa_launcher.wording import failure
-from balsa_store import certificate_login
+from balsa_store import certificate_login, own_client
 
 if TYPE_CHECKING:
     from balsa_certs.kubeconfig import KubeConfig
@@ -162,9 +162,8 @@ class ApiClient:
 
 def store_context(home: Home) -> ssl.SSLContext:
     """Make the TLS context with the client certificate for Balsa's own store."""
-    return tls.client_context(
-        home.pki / "store-ca.crt", home.pki / "store-client.crt", home.pki / "store-client.key"
-    )
+    files = home.pki / "store-ca.crt", home.pki / "store-client.crt", home.pki / "store-client.key"
+    return own_client.marked(tls.client_context(*files))
 
 
 def store_post(

@@ -57,6 +57,8 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--peer-key-file={home.pki / name}.key",
         f"--peer-trusted-ca-file={home.pki}/store-ca.crt",
         *store_for_pods.member_flags(place),
+        "--record-requests",
+        f"--nodes-dir={home.nodes}",
         "--rejoin",
         f"--join-cert-file={home.pki}/store-client.crt",
         f"--join-key-file={home.pki}/store-client.key",

@@ -70,6 +70,7 @@ from balsa_control_plane.apiserver.tracing.configuration import load as load_tra
 from balsa_control_plane.apiserver.tracing.export import Tracing
 from balsa_control_plane.apiserver.watch_cache.feed import Feed
 from balsa_control_plane.apiserver.watch_cache.freshness import Freshness
+from balsa_store import own_client
 from balsa_store.client.client import StoreClient
 from balsa_store.client.outage import Outage
 
@@ -251,7 +252,9 @@ def _authorization(config: Config, reader: CacheReader) -> Authorization:
 def _store_context(config: Config) -> ssl.SSLContext | None:
     if config.store_ca_file is None:
         return None
-    return tls.client_context(config.store_ca_file, config.store_cert_file, config.store_key_file)
+    return own_client.marked(
+        tls.client_context(config.store_ca_file, config.store_cert_file, config.store_key_file)
+    )
 
 
 def _store_reloaders(config: Config, context: ssl.SSLContext | None) -> list[tls.Reloader]:

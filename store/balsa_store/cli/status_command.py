@@ -19,7 +19,7 @@ from balsa_base.program import go_flags, output
 from balsa_base.program.overload import stretched
 from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
-from balsa_store import alarms
+from balsa_store import alarms, own_client
 from balsa_store.cli import credentials, status_table
 from balsa_store.client import MemberInfo, StatusResponse, StoreClient, StoreError, etcdctl_flags
 from balsa_store.client.access import Access
@@ -96,7 +96,9 @@ async def _survey(args: argparse.Namespace) -> list[_Report]:
     access = credentials.access(args)
     is_plain = not access.cacert and all(url.startswith("http://") for url in access.urls)
     timeout_s = stretched(etcdctl_flags.timeout_s(args))
-    query = partial(_ask, None if is_plain else credentials.context(access), _login(access), timeout_s)
+    query = partial(
+        _ask, None if is_plain else own_client.marked(credentials.context(access)), _login(access), timeout_s
+    )
     reports = {report.url: report for report in await asyncio.gather(*map(query, access.urls))}
     named = [url for member in max(reports.values(), key=_progress).members for url in member.client_urls]
     if args.no_cluster or not named:

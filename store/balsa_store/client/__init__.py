@@ -2,6 +2,7 @@
 
 the API    client (`StoreClient`), types, errors, watch, lease (keep-alive), lock_queue, pages, login, prefix,
            public_status, auth (users and roles), access (address and credentials), etcdctl_flags
+observing  record_reader, request_record, request_text, live_clients
 retries    failover, endpoints, outage, session (writes that are applied once), fence (safe retries on etcd)
 transport  transport; codec and refusals for etcd's JSON gateway; channel, channel_codec and channel_frames for
            Balsa's own binary protocol

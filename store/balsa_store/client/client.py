@@ -351,9 +351,13 @@ class StoreClient:
     async def raft_view(self, endpoint: str, timeout_s: float = 2.0) -> dict[str, Any]:
         """Return one member's role, last entries and recent votes. It needs no leader. Members of etcd have
         no such view, and a StoreError is raised."""
+        return codec.decode(dict[str, Any], await self.post(endpoint, RAFT_PATH, {}, timeout_s))
+
+    async def post(self, endpoint: str, path: str, request: dict[str, Any], timeout_s: float) -> bytes:
+        """Send JSON to one of the paths that only Balsa's members have, and return the response's body."""
         for candidate in self._transport.endpoints.all:
             if candidate.url == endpoint:
-                return codec.decode(dict[str, Any], await self._ask(candidate, RAFT_PATH, {}, timeout_s))
+                return await self._ask(candidate, path, request, timeout_s)
         raise ValueError(f"{endpoint} is no endpoint of this client")
 
     async def hash_kv(self, endpoint: str, revision: int = 0) -> tuple[int, int]:

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Literal
 
 import msgspec
+from msgspec.structs import astuple, replace
+
+REQUESTS_PATH = "/balsa/1/requests"
+# These are the parts of a record: the users' writes, their other requests, and those of Balsa's own processes.
+WRITES, READS, BALSA = "writes", "reads", "balsa"
 
 OK, COMPARE_FAILED, EXPIRED, COMPACTED = "ok", "compare failed", "expired", "compacted"
 CANCELLED, DISCONNECTED = "cancelled", "disconnected"
@@ -22,6 +28,13 @@ class Client(msgspec.Struct, frozen=True):
     pod: str = ""  # NAMESPACE/NAME
     is_balsa: bool = False  # one of the cluster's own processes, such as an API server
 
+    @property
+    def identity(self) -> tuple[str, int]:
+        """Return what the connections of one pod or process have in common, or else those of one user and host."""
+        if self.pod or self.pid:
+            return self.pod, self.pid
+        return f"{self.user}@{self.address.rpartition(':')[0]}", 0
+
     def __str__(self) -> str:
         if self.pod:
             return f"pod {self.pod}"
@@ -37,8 +50,12 @@ class Operation(msgspec.Struct, frozen=True):
     key: bytes
     range_end: bytes = b""
     lease: int = 0  # the lease that a put attached
-    revision: int = 0  # the revision that a get or a watch asked for; 0 means the current one
+    # A get or a watch has asked for this revision, where 0 means the current one. A comparison has compared with
+    # it. A Lock or a Campaign has created its key at it.
+    revision: int = 0
     is_serializable: bool = False
+    count: int = 0  # how many keys a get has found, or a delete has deleted
+    target: str = ""  # what a comparison looks at: VERSION, CREATE, MOD, VALUE or LEASE
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -64,3 +81,85 @@ class Request(msgspec.Struct, frozen=True):
     ttl_s: int = 0  # what a grant or a renewal answered
     watch: int = 0  # a number that a watch's creation and end share, unique within the member's process
     fault: str = ""  # the kind of the fault that has struck this request
+    is_truncated: bool = False  # true if the entry was too long, so that its keys or operations were cut
+
+
+# -- the form in a member's files and answers --
+
+
+class _ClientRow(Client, frozen=True, array_like=True):
+    pass
+
+
+class _OperationRow(Operation, frozen=True, array_like=True):
+    pass
+
+
+class Row(msgspec.Struct, array_like=True, gc=False):
+    """One entry, or with `renewals` one for each lease. Only fields with defaults may be added, at the end."""
+
+    ended_s: float
+    time_s: float
+    client: _ClientRow
+    method: str
+    operations: tuple[_OperationRow, ...] = ()
+    revision: int = 0
+    outcome: str = OK
+    is_answered: bool = True
+    fault: str = ""
+    lease: int = 0
+    ttl_s: int = 0
+    watch: int = 0
+    is_truncated: bool = False
+    renewals: tuple[tuple[int, int], ...] = ()  # leases and their TTLs
+
+    def requests(self, member: str) -> list[Request]:
+        request = Request(
+            self.time_s,
+            max(0.0, self.ended_s - self.time_s),
+            member,
+            _client(self.client),
+            self.method,
+            tuple(Operation(*astuple(operation)) for operation in self.operations),
+            self.revision,
+            self.outcome,
+            self.is_answered,
+            self.lease,
+            self.ttl_s,
+            self.watch,
+            self.fault,
+            self.is_truncated,
+        )
+        if not self.renewals:
+            return [request]
+        return [
+            replace(request, lease=id, ttl_s=ttl_s, outcome=OK if ttl_s else EXPIRED)
+            for id, ttl_s in self.renewals
+        ]
+
+
+@lru_cache(1024)
+def _client(row: _ClientRow) -> Client:
+    return Client(*astuple(row))
+
+
+decode_rows = msgspec.msgpack.Decoder(list[Row]).decode
+
+
+class Query(msgspec.Struct):
+    """Asks a member for the blocks after a stamp in each part. An `until` of 0 means now."""
+
+    after: dict[str, int]
+    until: int = 0
+
+
+class PartPage(msgspec.Struct):
+    cursor: int  # where the next query continues
+    blocks: list[tuple[int, bytes]] = []  # stamps and encoded rows
+    dropped_until: int = 0  # the stamp of the last block after the query's that is missing, or 0
+
+
+class Page(msgspec.Struct):
+    member: str
+    until: int
+    parts: dict[str, PartPage]

@@ -44,6 +44,7 @@ def parser() -> Parser:
     _member_flags(parser)
     _tls_flags(parser)
     _guest_flags(parser)
+    _record_flags(parser)
     _tuning_flags(parser)
     _other_flags_of_etcd(parser)
     return parser
@@ -236,6 +237,20 @@ def _guest_flags(parser: Parser) -> None:
     )
 
 
+def _record_flags(parser: Parser) -> None:
+    parser.add_bool(
+        "--record-requests",
+        False,
+        "keep a record of the clients' requests, without values, for `balsa store requests` and `balsa history`",
+    )
+    parser.add_argument(
+        "--nodes-dir",
+        default="",
+        metavar="DIR",
+        help="directory with the root directories of this machine's nodes, by which pods are known by their names",
+    )
+
+
 def _tuning_flags(parser: Parser) -> None:
     add = parser.add_argument
     add(
@@ -411,6 +426,10 @@ def check(args: argparse.Namespace) -> None:
         raise FatalError("--join-cert-file and --join-key-file must be given together")
     if (args.guest_denied_prefixes or args.guest_host) and not args.guest_ca_file:
         raise FatalError("--guest-denied-prefixes and --guest-host need --guest-ca-file")
+    if args.record_requests and not has_tls_clients(args):
+        raise FatalError(
+            "--record-requests needs an https:// client URL, since only a client certificate can read it"
+        )
     retention(args)
     args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)
     if any(address.has_tls for address in metrics_addresses(args)) or has_tls_clients(args):

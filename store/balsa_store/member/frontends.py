@@ -15,6 +15,7 @@ import ssl
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import cast
 from urllib.parse import urlsplit
 
@@ -34,12 +35,12 @@ from balsa_store.api.http.server import Server
 from balsa_store.api.probes import Probes
 from balsa_store.auth.reserved import ReservedKeys
 from balsa_store.client import channel_frames
-from balsa_store.client.request_record import Client
 from balsa_store.member import flags
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.guests import GuestService
 from balsa_store.service.service import StoreService
 from balsa_store.traffic.connection import ClientConnection, Traffic
+from balsa_store.traffic.identity import Arrival, Identifier
 
 _TLS_HANDSHAKE = b"\x16"  # A TLS connection begins with this byte, and no HTTP request does.
 
@@ -71,6 +72,8 @@ class Frontends:
         self._probes = probes
         self._calls = calls
         self._traffic = traffic
+        nodes = Path(args.nodes_dir) if args.nodes_dir else None
+        self._identifier = Identifier(nodes) if nodes or traffic.recorder else None
         self._guest_authorities = guest_authorities
         # Each server has its own limit on connections, so guests cannot lock others out.
         self.servers: list[Server] = []
@@ -93,17 +96,17 @@ class Frontends:
         return partial(_SchemeSelector, secure, plain) if "https" in schemes else plain
 
     def _plain_connection(self, frontend: _Frontend) -> asyncio.Protocol:
-        return ClientConnection(
-            self._traffic, PlainProtocolSelector(frontend.server, frontend.methods), Client("")
-        )
+        return self._arrival(PlainProtocolSelector(frontend.server, frontend.methods), is_trusted=False)
 
     def _selector_for(self, tls: ssl.SSLObject) -> asyncio.Protocol:
         anchor = trust_anchor(tls)
         is_guest = anchor is None or anchor in self._guest_authorities  # An unknown CA gets the least access.
         frontend = self._guest if is_guest else self._regular
-        return ClientConnection(
-            self._traffic, ProtocolSelector(frontend.server, frontend.methods), Client("")
-        )
+        return self._arrival(ProtocolSelector(frontend.server, frontend.methods), is_trusted=not is_guest)
+
+    def _arrival(self, protocol: asyncio.Protocol, is_trusted: bool) -> asyncio.Protocol:
+        accept = partial(ClientConnection, self._traffic, protocol, is_trusted=is_trusted)
+        return Arrival(self._identifier, is_trusted, accept)
 
     def _guest_service(self) -> StoreService:
         prefixes = (prefix.encode() for prefix in flags.split(self._args.guest_denied_prefixes))

@@ -16,6 +16,7 @@ from balsa_base.program.overload import stretched
 from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
 from balsa_certs.tls import client_context
+from balsa_store import own_client
 from balsa_store.client import PermissionDenied, StoreClient, StoreError
 from balsa_store.raft.config import Join
 from balsa_store.raft.interface import Member
@@ -30,7 +31,9 @@ def join_context(args: argparse.Namespace, peer_tls: ssl.SSLContext) -> ssl.SSLC
     if not args.join_cert_file:
         return peer_tls
     try:
-        return client_context(args.peer_trusted_ca_file, args.join_cert_file, args.join_key_file)
+        return own_client.marked(
+            client_context(args.peer_trusted_ca_file, args.join_cert_file, args.join_key_file)
+        )
     except CertsError as error:
         raise FatalError(str(error)) from error
 

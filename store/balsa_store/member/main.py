@@ -60,6 +60,7 @@ from balsa_store.service.service import VERSION, StoreService
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_store.traffic.connection import Traffic
+from balsa_store.traffic.recorder import Recorder, is_logged
 
 STOP_GRACE_S = 2.0
 BACKLOG = 1024
@@ -175,7 +176,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     calls = Calls(timed=args.metrics == "extensive")
     metrics = Metrics(service, calls, disk, lambda: _peers(engine))
     probes = Probes(service, metrics)
-    traffic = Traffic()
+    traffic = Traffic(args.name, _recorder(args))
+    leases.on_expired = traffic.lease_expired
     frontends = Frontends(args, service, tokens, probes, calls, traffic, guest_authorities)
     metrics.server, *metrics.other_servers = frontends.servers
     listeners: list[asyncio.Server] = []
@@ -205,7 +207,15 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
         # Hand over leadership first, so that requests in flight end well, and the others have a leader at once.
         await asyncio.gather(engine.stop(), *(server.stop(STOP_GRACE_S) for server in frontends.servers))
+        if traffic.recorder is not None:
+            traffic.recorder.close()
         rescue.save_if_homeless(flags.data_dir(args), service)
+
+
+def _recorder(args: argparse.Namespace) -> Recorder | None:
+    if args.record_requests:
+        return Recorder(args.name, flags.data_dir(args) / "member" / "requests")
+    return Recorder(args.name, None) if is_logged() else None
 
 
 async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:

@@ -15,6 +15,7 @@ import asyncio
 import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from itertools import islice
 
 from balsa_base.program import logs
 from balsa_base.program.ticks import until_tick
@@ -24,6 +25,7 @@ from balsa_store.lease.table import Lease, LeaseTable
 from balsa_store.raft.interface import Engine, RaftError
 from balsa_store.state import log_commands as c
 from balsa_store.state import version_switch
+from balsa_store.state.machine import LeaseResult
 
 EXPIRY_INTERVAL_S = 0.5  # As in etcd, a lease expires at most this long after its deadline.
 _GRACE_S = EXPIRY_INTERVAL_S / 2
@@ -33,6 +35,7 @@ QUIET_INTERVAL_S = 2.0  # while no lease is about to end
 _ABSENT_AFTER_S = QUIET_INTERVAL_S + 1.0
 MAX_EXPIRIES_IN_FLIGHT = 16
 _LEASES_PER_CHECKPOINT = 10_000  # keeps a command far below the limit of a request
+_REPORTED_KEYS = 16
 RECONNECT_S = 3.0  # the time for a leader's death to be noticed, and for clients to find the next
 
 log = logs.get("lease")
@@ -51,6 +54,8 @@ class LeaseKeeper:
         self._covered: set[int] = set()
         self._covered_until = self._covered_until_wall = -math.inf
         self._has_short_lease = asyncio.Event()
+        # The leader calls this with a lease that it has revoked, the revision of that, and some of its keys.
+        self.on_expired: Callable[[int, int, list[bytes]], None] = lambda id, revision, keys: None
 
     # -- LeaseObserver --
 
@@ -154,7 +159,13 @@ class LeaseKeeper:
         due = self.due(table)
         for start in range(0, len(due), MAX_EXPIRIES_IN_FLIGHT):
             commands = due[start : start + MAX_EXPIRIES_IN_FLIGHT]
-            await asyncio.gather(*(_propose(proposer, command) for command in commands))
+            await asyncio.gather(*(self._expire_one(proposer, table, command) for command in commands))
+
+    async def _expire_one(self, proposer: _TermProposer, table: LeaseTable, command: c.Command) -> None:
+        assert isinstance(command, c.ExpireIfUnchanged | c.LeaseExpire)
+        keys = list(islice(table.keys_of(command.id), _REPORTED_KEYS))
+        if isinstance(result := await _propose(proposer, command), LeaseResult):
+            self.on_expired(command.id, result.revision, keys)
 
     async def _checkpoint(self, proposer: _TermProposer, table: LeaseTable) -> None:
         remaining = [
@@ -183,17 +194,17 @@ class _TermProposer:
         self._is_leading = is_leading
         self._is_confirmed = False
 
-    async def propose(self, command: bytes) -> None:
+    async def propose(self, command: bytes) -> object:
         if self._is_leading() and not self._is_confirmed:
             await self._engine.read_index()
             self._is_confirmed = True
-        if self._is_leading():
-            await self._engine.propose(command)
+        return await self._engine.propose(command) if self._is_leading() else None
 
 
-async def _propose(engine: Engine | _TermProposer, command: c.Command) -> None:
-    """Propose a command, and only log a failure: it falls due again, here or on the next leader."""
+async def _propose(engine: Engine | _TermProposer, command: c.Command) -> object:
+    """Propose a command, and return its result. A failure is only logged: it falls due again, on some leader."""
     try:
-        await engine.propose(c.encode(command))
+        return await engine.propose(c.encode(command))
     except RaftError as error:
         log.debug("could not propose", command=type(command).__name__, reason=error)
+        return None

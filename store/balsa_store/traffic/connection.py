@@ -2,30 +2,46 @@
 
     socket ── TLS ── ClientConnection ── gRPC, the JSON gateway or the channel
 
-It is a protocol to the layer below, and a transport to the layer above. An `Interceptor` can stand between a request
-and its handler, and a `Gate` between the client and the bytes. Without them, each costs the test of one attribute.
+It is a protocol to the layer below, and a transport to the layer above. An `Interceptor` can stand between a
+request and its handler, and a `Gate` between the client and the bytes. Without them, each costs the test of one
+attribute.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import time
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 import msgspec
 
+from balsa_store.client import request_record as r
+from balsa_store.client.live_clients import WatchState
 from balsa_store.client.request_record import Client
+from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.service.messages import WatchCreateRequest
 from balsa_store.service.methods import Handler
 from balsa_store.service.service import StoreService
 from balsa_store.state.machine import LeaseResult
+from balsa_store.traffic.operations import Fields, add_txn, of_delete, of_other, of_put, of_range
+from balsa_store.traffic.recorder import Recorder, encoded
 from balsa_store.watch.stream import WatchResponse
 
 if TYPE_CHECKING:
     from balsa_store.traffic.watches import ClientWatches
+
+MAX_LEASE_OWNERS = 20_000
+_MAX_TEXT = 256  # characters of a user's name or of an error's message
+_KUBERNETES_PREFIX = b"/registry/"
+_TAKE_A_LEASE = frozenset({"LeaseGrant", "Lock", "Campaign"})
+_ONLY_READ = frozenset(
+    {"Status", "MemberList", "Alarm", "Check", "Hash", "HashKV", "LeaseTimeToLive", "LeaseLeases", "Leader"}
+    | {"Authenticate", "AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList"}
+)
 
 
 @dataclass(slots=True)
@@ -68,24 +84,53 @@ class Gate(Protocol):
 class Traffic:
     """The client connections of one member."""
 
-    def __init__(self) -> None:
+    def __init__(self, member: str = "", recorder: Recorder | None = None) -> None:
+        self.member = member
+        self.recorder = recorder
         self.connections: dict[ClientConnection, None] = {}
         self.interceptor: Interceptor | None = None
-        # These are the clients that have last granted or renewed each lease at this member.
+        # These are the clients that have last granted or renewed each lease at this member. Some leases have ended.
         self.lease_owners: dict[int, Client] = {}
+
+    def note_owner(self, service: StoreService, leases: Iterable[int], client: Client) -> None:
+        self.lease_owners.update(dict.fromkeys(leases, client))
+        if len(self.lease_owners) > MAX_LEASE_OWNERS:
+            exists = service.machine.leases.exists
+            alive = [(id, owner) for id, owner in self.lease_owners.items() if exists(id)]
+            self.lease_owners = dict(alive[-MAX_LEASE_OWNERS // 2 :])
+
+    def lease_expired(self, id: int, revision: int, keys: Sequence[bytes]) -> None:
+        """Record that this member, as the leader, has revoked a lease. `keys` are some of its keys."""
+        if self.recorder is None:
+            return
+        owner = self.lease_owners.get(id)
+        is_balsa = owner.is_balsa if owner else any(key.startswith(_KUBERNETES_PREFIX) for key in keys)
+        now = time.time()
+        deletions = [("delete", key, b"", 0, 0, False, 1) for key in keys]
+        start = now, now, encoded(Client("", is_balsa=is_balsa)), r.LEASE_EXPIRE, deletions, revision
+        self.recorder.add(r.BALSA if is_balsa else r.WRITES, (*start, r.EXPIRED, True, "", id))
 
 
 class ClientConnection(asyncio.Protocol, asyncio.Transport):
-    def __init__(self, traffic: Traffic, protocol: asyncio.Protocol, client: Client) -> None:
+    def __init__(
+        self, traffic: Traffic, protocol: asyncio.Protocol, client: Client, is_trusted: bool = False
+    ) -> None:
+        """`is_trusted` says that the client has a certificate from `--trusted-ca-file`."""
         self.traffic = traffic
         self.client = client  # Its user is that of the latest request.
+        self.is_trusted = is_trusted
+        self.since_s = time.time()
         self.gate: Gate | None = None
         self.fault = ""  # While this is set, the record names it as the fault of each request.
         self.watch_streams: dict[ClientWatches, None] = {}
+        self.compacted_watches: dict[tuple[bytes, bytes], WatchState] = {}  # by their range
         # Tells whether the client still waits for the call with this number. gRPC replaces it.
         self.awaits: Callable[[int], bool] = _always
+        self.reads_part = r.BALSA if client.is_balsa else r.READS
+        self._writes_part = r.BALSA if client.is_balsa else r.WRITES
         self._protocol = protocol
         self._certificate_user = client.user
+        self._encoded_client = encoded(client)
         self._service: StoreService | None = None
 
     # -- requests --
@@ -93,16 +138,107 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
     async def serve(
         self, method: str, handler: Handler, service: StoreService, request: Any, number: int = 0
     ) -> Any:
-        """Return the handler's response to a request. `number` identifies the call for `awaits`."""
+        """Return the handler's response to a request, and record it. `number` identifies the call for `awaits`."""
         if service is not self._service:
             self.note_user(service)
-        interceptor = self.traffic.interceptor
-        if interceptor is None:
-            return await handler(service, request)
-        return await interceptor.serve(Exchange(self, method, handler, service, request))
+        recorder = self.traffic.recorder
+        client = self._encoded_client
+        exchange = None
+        began = time.time()
+        try:
+            if self.traffic.interceptor is None:
+                response = await handler(service, request)
+            else:
+                exchange = Exchange(self, method, handler, service, request)
+                response = await self.traffic.interceptor.serve(exchange)
+        except (Exception, asyncio.CancelledError) as error:
+            if recorder is not None:
+                part, operations, _, _, lease, _ = self._summary(method, service, request, None)
+                rest = _outcome_of(error), self.awaits(number), self._fault_of(exchange), lease
+                recorder.add(part, (time.time(), began, client, method, operations, 0, *rest))
+            raise
+        if recorder is None:
+            return response
+        # Most requests are a plain Range or Put, which get the shortest row.
+        is_plain = exchange is None and not self.fault and self.awaits(number)
+        if is_plain and type(response) is kv.RangeResponse:
+            row = time.time(), began, client, method, (of_range(request, response),), response.revision
+            recorder.add(self.reads_part, row)
+        elif is_plain and type(response) is kv.PutResponse:
+            row = time.time(), began, client, method, (of_put(request),), response.revision
+            recorder.add(self._writes_part, row)
+        else:
+            part, operations, revision, outcome, lease, ttl_s = self._summary(
+                method, service, request, response
+            )
+            is_answered = is_plain or self.awaits(number)
+            fault = "" if is_plain else self._fault_of(exchange)
+            recorder.add(
+                part,
+                (
+                    time.time(),
+                    began,
+                    client,
+                    method,
+                    operations,
+                    revision,
+                    outcome,
+                    is_answered,
+                    fault,
+                    lease,
+                    ttl_s,
+                ),
+            )
+        return response
 
     def renewed(self, service: StoreService, results: list[LeaseResult]) -> None:
-        """Note the renewals that a LeaseKeepAlive stream is about to answer."""
+        """Record the renewals that a LeaseKeepAlive stream is about to answer."""
+        if (recorder := self.traffic.recorder) is None:
+            return
+        if service is not self._service:
+            self.note_user(service)
+        renewals = {result.id: result.ttl_s for result in results}
+        self.traffic.note_owner(service, renewals, self.client)
+        now = time.time()
+        start = now, now, self._encoded_client, "LeaseKeepAlive", (), results[-1].revision
+        rest = r.OK, not self.is_closing(), self.fault, 0, 0, 0, False, tuple(renewals.items())
+        recorder.add(self.reads_part, (*start, *rest))
+
+    def _summary(
+        self, method: str, service: StoreService, request: Any, response: Any
+    ) -> tuple[str, Sequence[Fields], int, str, int, int]:
+        """Return the part of the record, the operations, the revision, the outcome, the lease and the TTL."""
+        outcome = r.OK
+        if type(response) is kv.Refusal:
+            outcome = response.message
+            response = None
+        kind = type(request)
+        revision = getattr(response, "revision", 0)
+        if kind is kv.TxnRequest:
+            listed: list[Fields] = []
+            part = self._writes_part if add_txn(listed, request, response) else self.reads_part
+            return (
+                part,
+                listed,
+                revision,
+                r.COMPARE_FAILED if response and not response.succeeded else outcome,
+                0,
+                0,
+            )
+        if kind is kv.RangeRequest:
+            return self.reads_part, (of_range(request, response),), revision, outcome, 0, 0
+        if kind is kv.PutRequest:
+            return self._writes_part, (of_put(request),), revision, outcome, 0, 0
+        if kind is kv.DeleteRangeRequest:
+            return self._writes_part, (of_delete(request, response),), revision, outcome, 0, 0
+        operations, lease, ttl_s = of_other(service, request, response)
+        if response is not None and method in _TAKE_A_LEASE:
+            self.traffic.note_owner(service, (lease,), self.client)
+        part = self.reads_part if method in _ONLY_READ else self._writes_part
+        return part, operations, revision or service.machine.store.revision, outcome, lease, ttl_s
+
+    def _fault_of(self, exchange: Exchange | None) -> str:
+        return (exchange.fault if exchange else "") or self.fault
 
     def note_user(self, service: StoreService) -> None:
         self._service = service
@@ -110,8 +246,14 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
             user = service.caller or self._certificate_user
         except RequestError:  # The token is invalid.
             user = self._certificate_user
-        if user != self.client.user:
-            self.client = msgspec.structs.replace(self.client, user=user)
+        if user[:_MAX_TEXT] != self.client.user:
+            self.client = msgspec.structs.replace(self.client, user=user[:_MAX_TEXT])
+            self._encoded_client = encoded(self.client)
+
+    def watch_states(self) -> Iterator[WatchState]:
+        for stream in self.watch_streams:
+            yield from stream.states()
+        yield from self.compacted_watches.values()
 
     def reset(self) -> None:
         """End the connection at once, whatever its gate holds back. No further reply reaches the client."""
@@ -201,6 +343,12 @@ def connection_of(transport: object) -> ClientConnection:
     if isinstance(transport, ClientConnection):
         return transport
     return ClientConnection(Traffic(), _NO_PROTOCOL, Client(""))
+
+
+def _outcome_of(error: BaseException) -> str:
+    if isinstance(error, RequestError):
+        return str(error)[:_MAX_TEXT]
+    return r.CANCELLED if isinstance(error, asyncio.CancelledError | ConnectionError) else "internal error"
 
 
 def _always(number: int) -> bool:

@@ -5,6 +5,7 @@ encoded.
     POST /v3/watch, /v3/maintenance/snapshot, /v3/lease/keepalive, /v3/election/observe    streams (`streams`)
     GET /version /health /livez /readyz /metrics
     POST /balsa/1/raft    this member's Raft state (`balsa_store.raft.core.view`); it needs no leader
+    POST /balsa/1/requests, /balsa/1/clients    this member's record and clients (`balsa_store.traffic.live`)
 
 An error is etcd's body {"error", "code", "message"} with the HTTP status that grpc-gateway gives the code.
 """
@@ -27,11 +28,14 @@ from balsa_store.api.http.parser import Request as HttpRequest
 from balsa_store.api.http.server import Response, Stream
 from balsa_store.api.probes import Probes
 from balsa_store.client.channel_frames import RAFT_PATH, SESSION_PATH, WRITE_PATH
+from balsa_store.client.live_clients import CLIENTS_PATH
+from balsa_store.client.request_record import REQUESTS_PATH
 from balsa_store.errors import TooManyRequests
 from balsa_store.mvcc.errors import Code, RequestError
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.methods import CANCELLABLE, METHODS, Encoder, Row, full_name
 from balsa_store.service.service import StoreService
+from balsa_store.traffic import live
 
 MAX_IN_FLIGHT = 4096  # requests being served; more are refused, so that overload does not end in timeouts
 
@@ -102,6 +106,7 @@ for _alias, _path in (
 _METHOD_NAMES = {path: name.partition("/")[2] for path, name in NAMES.items()}
 _OWN_PATHS = (SESSION_PATH.encode(), WRITE_PATH.encode())
 _RAFT_PATH = RAFT_PATH.encode()
+_FOR_THE_OWNER = {REQUESTS_PATH.encode(): live.requests, CLIENTS_PATH.encode(): live.clients}
 
 StreamHandler = Callable[[HttpRequest, Stream], Awaitable[None]]
 
@@ -132,6 +137,8 @@ class JsonGateway:
             if row is None:
                 if request.path == _RAFT_PATH:
                     return await self._raft_view(request)
+                if request.path in _FOR_THE_OWNER:
+                    return await self._for_the_owner(request)
                 is_own = request.method == b"POST" and request.path in _OWN_PATHS
                 return await (self._own(request) if is_own else self._probe(request))
             if request.method != b"POST":
@@ -202,6 +209,13 @@ class JsonGateway:
         auth = json_auth.caller_of(self._service, self._tokens, request).auth
         await auth.admit(auth.require_user)
         return Response(200, orjson.dumps(self._service.engine.view()))
+
+    async def _for_the_owner(self, request: HttpRequest) -> Response:
+        if request.method != b"POST":
+            return self.error(405, "Method Not Allowed")
+        service = json_auth.caller_of(self._service, self._tokens, request)
+        body = await _FOR_THE_OWNER[request.path](request.client, service, request.body)
+        return Response(200, body, "application/msgpack")
 
     async def _probe(self, request: HttpRequest) -> Response:
         probe = self._probes.find(request.path)

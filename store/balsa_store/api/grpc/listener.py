@@ -15,6 +15,7 @@ from typing import cast
 
 from balsa_base.transport import tcp_keepalive
 from balsa_base.transport.http2_frames import PREFACE
+from balsa_store import own_client
 from balsa_store.api.call_metrics import Calls
 from balsa_store.api.grpc import streams
 from balsa_store.api.grpc.auth_rows import MAY_BLOCK
@@ -29,7 +30,7 @@ from balsa_store.service.auth import Token, TokenKeeper
 from balsa_store.service.methods import Row
 from balsa_store.service.service import StoreService
 
-ALPN_PROTOCOLS = ("http/1.1", "h2")
+ALPN_PROTOCOLS = (own_client.ALPN_PROTOCOL, "http/1.1", "h2")
 FIRST_BYTES_TIMEOUT_S = 10.0
 
 

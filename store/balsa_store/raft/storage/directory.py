@@ -6,6 +6,7 @@
     data-dir/member/wal/      see `wal`
     data-dir/member/snap/     see `snapshot`
     data-dir/member/spare/    see `small_file`
+    data-dir/member/requests/ see `balsa_store.traffic.record_files`
     data-dir/member/diverged  see `balsa_store.backup.recovery`
 
 The snapshot and the log may disagree after a crash in one way only: a snapshot that came from the leader is in
