@@ -312,6 +312,7 @@ class Outcome:
     first_term: Election | None = None  # the store's, when the run began
     not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
     services: list[outages.Availability] = field(default_factory=list)
+    is_of_program: bool = False  # the faults struck a program on a temporary store, which has no pods
     failed_api_requests: int = 0  # of the clients whose answers are checked
     reached: dict[str, int] = field(
         default_factory=dict
@@ -447,7 +448,7 @@ class Outcome:
             if self.skipped_s
             else "."
         )
-        if faults and not any(each.name == STORE_NAME for each in self.checks):
+        if faults and not self.is_of_program and not any(each.name == STORE_NAME for each in self.checks):
             text += f" {self._summarize_stopped_pods()}"
         if self.rounds and not self.verdicts and any(each.tolerate_s is not None for each in self.checks):
             text += f" {self._summarize_checks()}"

@@ -42,9 +42,9 @@ class Settings:
     single: dict[str, str] = field(default_factory=dict)
     repeated: dict[str, list[str]] = field(default_factory=dict)
 
-    def replay(self, rounds: int, program: str = "balsa") -> str:
+    def replay(self, rounds: int | None, program: str = "balsa") -> str:
         """Return the command line that repeats this run with so many rounds. `program` may select a cluster."""
-        single = {**self.single, "rounds": str(max(rounds, 1))}
+        single = self.single | ({} if rounds is None else {"rounds": str(max(rounds, 1))})
         pairs = [(name, value) for name, value in single.items() if name != "minutes"]
         pairs += [(REPEATED[name][0], each) for name, values in self.repeated.items() for each in values]
         flags = [

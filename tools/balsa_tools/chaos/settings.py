@@ -5,6 +5,11 @@ from __future__ import annotations
 SINGLE = {  # name of the flag and of the key in a file: what it takes, its default, help
     "workload": ("KIND/NAME", "", "target a workload or namespace/NAME; can also be a positional argument"),
     "command": ("COMMAND", "", "a test command to run repeatedly; it can also follow --"),
+    "app": (
+        "COMMAND",
+        "",
+        "test a program that uses etcd: start it on a temporary store, and aim faults at it",
+    ),
     "namespace": ("NAME", "", "namespace of that workload (default: from your kubeconfig)"),
     "minutes": (
         "N",

@@ -52,6 +52,7 @@ store is all, a PID, a program's name, user/NAME, pod/NAME, or a selector:
 {_KINDS}
 
 examples:
+  balsa chaos --app ./service -- ./smoke-test.sh
   balsa chaos deployment/shop
   balsa chaos namespace/shop -- ./smoke-test.sh
   balsa chaos --minutes 5 --check http://127.0.0.1:30080/health
@@ -148,6 +149,10 @@ def run(args: Namespace) -> int:
 
 def _run_chaos(args: Namespace) -> int:
     given = _read_plan_settings(args)
+    if "app" in given.single:
+        from balsa_tools.commands import chaos_application  # this imports the clients
+
+        return chaos_application.test(args, given)
     if args.observe:
         return _observe(args, given)
     plans.of(given)  # report an invalid plan before the cluster is asked

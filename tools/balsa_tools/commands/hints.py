@@ -126,6 +126,8 @@ def _current() -> Home | None:
 def _is_about_a_cluster(words: list[str]) -> bool:
     if words[0] == "store":  # `balsa store` with only flags runs a member
         return len(words) > 1 and not words[1].startswith("-") and words[1] not in ("serve", "certs")
+    if words[0] == "chaos" and "--app" in words:  # It starts a store of its own.
+        return False
     return words[0] not in (*_NOT_ABOUT_THIS_CLUSTER, *COMPONENT_NAMES)
 
 

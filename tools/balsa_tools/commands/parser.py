@@ -74,13 +74,8 @@ def _run_command(args: argparse.Namespace) -> int:
         if name := getattr(args, "cluster_name", ""):
             selection.select(name)
         implied.check_destruction(args)
-        if not getattr(args, "kind", False):  # `env --kind` is about no cluster
-            implied.choose(args.command_name, is_deleting=getattr(args, "delete", False))
-        _follow_link(args)
-        implied.announce(args)
-        _hide_from_git(args.command_name)
-        if not getattr(args, "endpoints", None):
-            _warn_of_other_code(args.command_name)
+        if not getattr(args, "app", None):  # `chaos --app` starts a store of its own
+            _find_cluster(args)
         with implied.noting_place():
             status: int = args.run(args)
         sys.stdout.flush()
@@ -107,6 +102,18 @@ def _run_command(args: argparse.Namespace) -> int:
     if status and args.command_name in _JUDGING_REQUESTS:
         _note_refusal(args, "")
     return status
+
+
+def _find_cluster(args: argparse.Namespace) -> None:
+    from balsa_tools.commands import implied
+
+    if not getattr(args, "kind", False):  # `env --kind` is about no cluster
+        implied.choose(args.command_name, is_deleting=getattr(args, "delete", False))
+    _follow_link(args)
+    implied.announce(args)
+    _hide_from_git(args.command_name)
+    if not getattr(args, "endpoints", None):
+        _warn_of_other_code(args.command_name)
 
 
 def _note_refusal(args: argparse.Namespace, printed: str) -> None:

@@ -1,0 +1,75 @@
+"""What depends on a lease has to stop with it, or be fenced."""
+
+from itertools import count
+
+import pytest
+
+from balsa_tools.chaos.application import leases
+from balsa_tools.chaos.application.habits import Window
+from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
+from tests.tools.chaos.application.script import Script
+
+STEPS = {
+    "wait": lambda script: setattr(script, "now_s", script.now_s + 2),
+    "report": lambda script: script.put("/report", "x"),
+    "fenced": lambda script: script.put("/report", "x", compare=["/epoch"]),
+    "count": lambda script: script.increment("/n"),
+    "campaign": lambda script: script.put("/leader/2b", "me", lease=2),
+}
+
+
+@pytest.mark.parametrize(
+    ("steps", "standby_reports", "result"),
+    [
+        ("wait report", False, FAILED),
+        ("wait report campaign", False, FAILED),
+        ("wait campaign report", False, HELD),
+        ("wait fenced count campaign", False, HELD),
+        ("report wait campaign", False, UNPROVEN),
+        ("wait count", False, UNPROVEN),
+        ("wait report campaign", True, HELD),
+        ("wait report", True, FAILED),
+    ],
+)
+def test_a_role(steps, standby_reports, result):
+    script = Script()
+    script.put("/leader/1a", "me", lease=1)
+    script.put("/cached", "expires by itself", lease=9)
+    script.note("LeaseKeepAlive", lease=1, ttl_s=5)
+    habits = script.habits(lambda: [STEPS[step](script) for step in ("report", "count")])
+    (role,) = leases.roles(script.requests, script.history, script.now_s)
+    standby = script.window(
+        lambda: [STEPS[step](script) for step in ("count", "report")[: 1 + standby_reports]]
+    )
+    own = leases.of_the_role(habits, Window(standby.requests, 3.0))
+    assert own == (set() if standby_reports else {b"/report"})
+    assert leases.ttl_s(role.lease, script.requests) == 5
+
+    expiry, healed_s = script.change("/leader/1a", None), script.now_s
+    for step in steps.split():
+        STEPS[step](script)
+    assert leases.judge_role(role, expiry, healed_s, script.requests, habits, own).result == result
+
+
+@pytest.mark.parametrize(
+    ("reaction", "result"), [("writes", FAILED), ("fences", HELD), ("claims again", HELD), ("stops", HELD)]
+)
+def test_a_claim(reaction, result):
+    def work():
+        job = next(numbers)
+        script.put(f"/jobs/{job}", "job")
+        script.put(f"/claims/{job}", "me", lease=job)
+        script.put(f"/results/{job}", "done")
+        script.change(f"/claims/{job}", None)
+
+    script, numbers = Script(), count(1)
+    habits = script.habits(work)
+    assert leases.claims(habits) == {b"/claims/*": {b"/results/*"}}
+
+    claim = script.put("/claims/9", "me", lease=9)
+    expiry = script.change("/claims/9", None)
+    if reaction == "claims again":
+        script.put("/claims/9", "me", lease=10)
+    if reaction != "stops":
+        script.put("/results/9", "done", compare=["/claims/9"] if reaction == "fences" else [])
+    assert leases.judge_claim(claim, expiry, script.requests, habits, {b"/results/*"}).result == result

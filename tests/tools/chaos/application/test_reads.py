@@ -1,0 +1,33 @@
+"""An old answer to a serializable read is a bug only if the program relies on it."""
+
+import pytest
+
+from balsa_tools.chaos.application import reads
+from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
+from tests.tools.chaos.application.script import Script
+
+
+@pytest.mark.parametrize(
+    ("writer", "then", "failure", "result"),
+    [
+        ("itself", "overwrites", None, FAILED),
+        ("itself", "compares", None, UNPROVEN),
+        ("itself", "nothing", None, UNPROVEN),
+        ("itself", "nothing", "old value", FAILED),
+        ("another", "nothing", None, HELD),
+        ("another", "nothing", "old value", FAILED),
+        ("nobody", "nothing", "timeout", UNPROVEN),
+    ],
+)
+def test_a_read_from_a_member_that_lags(writer, then, failure, result):
+    def work():
+        lagging = script.history.revision
+        if writer != "nobody":
+            (script.put if writer == "itself" else script.change)("/n", 4)
+        script.get("/n", stale_at=lagging)
+        if then != "nothing":
+            script.put("/n", 4, compare=["/n"] if then == "compares" else [])
+
+    script = Script()
+    habits = script.habits(lambda: script.increment("/n"))
+    assert reads.judge(script.window(work, failure), habits).result == result

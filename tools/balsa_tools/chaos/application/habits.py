@@ -1,0 +1,109 @@
+"""What a program does while no fault is in force. The faults are aimed at these habits. Pure.
+
+Nothing here knows the meaning of a key. A key that is written again and again stands for itself. Other keys form
+*families* by the shape of their names: /jobs/17 and /jobs/3fa2 both belong to /jobs/*.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from balsa_store.client.request_record import Request
+from balsa_tools.chaos.application import trace
+from balsa_tools.chaos.application.trace import History, Write
+
+_IDENTIFIER = re.compile(rb"(?!v\d+$).*\d.*", re.DOTALL)  # a part of a key with a digit, but no version
+_FIRST_WORD = re.compile(rb"[A-Za-z]+[-_:.]|")
+_LEAST_TICKS = 6  # Fewer intervals do not show a rhythm.
+_MOST_JITTER = 1.5  # the longest interval of a rhythm, divided by its shortest
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """The program's requests during one run of the exercising command, or during some time without one."""
+
+    requests: Sequence[Request]
+    seconds: float
+    failure: str | None = None  # how the command has failed
+
+
+class Habits:
+    """The habits in some runs of the command, and in the idle time after them."""
+
+    def __init__(self, runs: Sequence[Window], idle: Window, history: History) -> None:
+        self.history = history
+        self.run_s = max(run.seconds for run in runs)
+        self.requests = [request for window in (*runs, idle) for request in window.requests]
+        self._runs = [trace.writes(run.requests) for run in runs]
+        self._idle = trace.writes(idle.requests)
+        windows_by_key = Counter(
+            key for run in (*self._runs, self._idle) for key in {write.key for write in run}
+        )
+        self._recurring = {key for key, windows in windows_by_key.items() if windows > 1}
+        self.families: dict[bytes, list[Write]] = defaultdict(list)
+        for write in trace.writes(self.requests):
+            self.families[self.family(write.key)].append(write)
+        self.families = dict(self.families)
+
+    def family(self, key: bytes) -> bytes:
+        return key if key in self._recurring else shape(key)
+
+    def prefix(self, family: bytes) -> bytes:
+        """Return what the keys of a family begin with."""
+        if family in self._recurring:
+            return family
+        literal = family.partition(b"*")[0]
+        keys = sorted({write.key for write in self.families[family]})
+        # A directory with a digit in its name, such as /app2/, is constant if all keys share it.
+        shared = os.path.commonprefix(keys) if len(keys) > 1 else b""  # noqa: RUF071 - keys are no paths
+        return max(literal, shared[: shared.rfind(b"/") + 1], key=len)
+
+    def writes_per_run(self, family: bytes) -> int | None:
+        """Return how often each run writes to a family, if the runs agree and nothing else writes to it."""
+        counts = {self.count(family, run) for run in self._runs}
+        return counts.pop() if len(counts) == 1 and not self.count(family, self._idle) else None
+
+    def count(self, family: bytes, writes: Sequence[Write]) -> int:
+        return sum(self.family(write.key) == family for write in writes)
+
+    def intervals_s(self, family: bytes) -> list[float]:
+        times_s = sorted(write.request.time_s for write in self.families.get(family, ()))
+        return [later - earlier for earlier, later in pairwise(times_s)]
+
+    def rhythm_s(self, family: bytes) -> float | None:
+        """Return the shortest interval between a family's writes, if they follow a timer."""
+        intervals_s = self.intervals_s(family)
+        is_regular = len(intervals_s) >= _LEAST_TICKS and max(intervals_s) < _MOST_JITTER * min(intervals_s)
+        return min(intervals_s) if is_regular else None
+
+    def repeats_values(self, family: bytes) -> bool:
+        """Tell whether one run writes the same value to a family twice."""
+        for run in (*self._runs, self._idle):
+            own = [write for write in run if self.family(write.key) == family]
+            if len({self.history.value(write.key, write.revision) for write in own}) < len(own):
+                return True
+        return False
+
+    def modifies(self, family: bytes) -> bool:
+        """Tell whether the program reads or compares an existing key of this family before each write to it."""
+        reads = trace.reads(self.requests)
+        writes = self.families.get(family, [])
+        return family in self._recurring and all(
+            write.key in write.compared_keys() or trace.read_before(write, reads, earlier.request.time_s)
+            for earlier, write in pairwise(writes[-20:])
+        )
+
+
+def shape(key: bytes) -> bytes:
+    """Replace the parts of a key that identify one thing among many by `*`."""
+    *directories, name = key.split(b"/")
+    word = _FIRST_WORD.match(name)
+    assert word is not None  # The pattern matches the empty string too.
+    return b"/".join(
+        [*(b"*" if _IDENTIFIER.fullmatch(part) else part for part in directories), word[0] + b"*"]
+    )

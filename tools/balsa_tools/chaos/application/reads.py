@@ -1,0 +1,82 @@
+"""Judges what a program does with serializable reads that a lagging member has answered. Pure.
+
+Such a read is allowed to be old, so the read alone is no bug. It becomes one when the program overwrites its own
+newer value with something that it has computed from the old one, or when the exercising command fails.
+"""
+
+from __future__ import annotations
+
+from balsa_tools.chaos.application import trace
+from balsa_tools.chaos.application.habits import Habits, Window
+from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.trace import Read, Write
+
+_FIX = "read linearizably, which is the default, wherever the program needs its own or the latest write."
+
+
+def judge(window: Window, habits: Habits) -> Judgement:
+    history = habits.history
+    writes = trace.writes(window.requests)
+    served = [
+        read for read in trace.reads(window.requests) if read.operation.is_serializable and read.request.fault
+    ]
+    behind = [(own, read) for read in served if (own := _own_write_missed(read, writes))]
+    for own, read in behind:
+        following = next(
+            (write for write in writes if write.key == own.key and write.revision > own.revision), None
+        )
+        if following is None or following.compared_keys() or following.request.time_s < read.request.time_s:
+            continue
+        family = habits.family(own.key)
+        value = history.value(own.key, following.revision)
+        if (
+            value == history.value(own.key, own.revision)
+            and habits.modifies(family)
+            and _always_changes(family, habits)
+        ):
+            text = (
+                f"{_missing(own, read)}, and then wrote {shown(value)} a second time, so one update is lost"
+            )
+            return bug(text, [own.request, read.request, following.request], _FIX)
+    if behind:
+        own, read = behind[0]
+        text, requests = _missing(own, read), [own.request, read.request]
+        if window.failure is not None:
+            return bug(f"{text}; the command failed ({window.failure})", requests, _FIX)
+        return doubt(
+            text, f"let the command check that it reads {shown(own.key)} as it was just written.", requests
+        )
+    if window.failure is None:
+        return passed("no old answer hid a write of its own")
+    for read in served:
+        newer = history.between(read.revision + 1, history.revision)
+        if change := next((change for change in newer if trace.contains(read.operation, change.key)), None):
+            text = (
+                f"its serializable read got rev {read.revision}, without the change of {shown(change.key)} at rev "
+                f"{change.revision}; the command failed ({window.failure})"
+            )
+            return bug(text, [read.request], _FIX)
+    return doubt(
+        f"the command failed ({window.failure}), but no answer was old", "make the command reliable."
+    )
+
+
+def _own_write_missed(read: Read, writes: list[Write]) -> Write | None:
+    """Return the latest write that the program had seen acknowledged, and that the read did not return."""
+    for write in reversed(writes):
+        was_acknowledged = write.request.is_answered and trace.ended_s(write.request) <= read.request.time_s
+        if was_acknowledged and write.revision > read.revision and trace.contains(read.operation, write.key):
+            return write
+    return None
+
+
+def _missing(own: Write, read: Read) -> str:
+    return (
+        f"it wrote {shown(own.key)} at rev {own.revision}, but its serializable read got rev {read.revision}"
+    )
+
+
+def _always_changes(family: bytes, habits: Habits) -> bool:
+    value = habits.history.value
+    writes = habits.families[family]
+    return all(value(write.key, write.revision) != value(write.key, write.revision - 1) for write in writes)

@@ -1,0 +1,132 @@
+"""Judges what a program did after the reply to an applied write was lost. Pure.
+
+Writing the same value to the same key again is harmless. Applying the same *step* twice is a bug, but the next
+ordinary operation takes the same step too. So a second step is a retry only if the run has more writes than any run
+without a fault, if it breaks the rhythm of a timer, or if the exercising command fails.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+from balsa_tools.chaos.application import trace
+from balsa_tools.chaos.application.habits import Habits, Window
+from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.trace import History, Write
+
+_NUMBER = re.compile(rb"-?\d{1,30}")
+_EARLY = 0.7  # A write breaks a rhythm if it comes within this part of the shortest interval.
+_MAX_BINARY_NUMBER_BYTES = 8
+_FIX_STEP = (
+    "an error does not mean that a write was not applied. Give each operation an ID, and store the ID in the "
+    "same transaction, on the condition that it does not exist yet."
+)
+_FIX_KEY = "choose the key once, before the first attempt, and write it only if it does not exist yet."
+
+
+def judge(lost: Write, window: Window, habits: Habits) -> Judgement:
+    history = habits.history
+    family = habits.family(lost.key)
+    all_writes = trace.writes(window.requests)
+    later = [
+        write for write in all_writes if write.revision > lost.revision and habits.family(write.key) == family
+    ]
+    usual = habits.writes_per_run(family)
+    surplus = None if usual is None else habits.count(family, all_writes) - usual
+    value = history.value(lost.key, lost.revision)
+    same_value = [write for write in later if history.value(write.key, write.revision) == value]
+
+    if any(write.key == lost.key for write in same_value):
+        return passed("it wrote the same value again, which is harmless")
+    if surplus is not None and surplus <= 0:
+        if window.failure is None:
+            return passed("it did not apply the write a second time")
+        text = f"it did not repeat the write, but the command failed ({window.failure})"
+        return doubt(text, "let the command accept an operation whose outcome is unknown.", [lost.request])
+    if same_value and not lost.lease and (surplus or not habits.repeats_values(family)):
+        return _judge_second_key(lost, same_value[0], window, habits)
+    if again := [write for write in later if write.key == lost.key and habits.modifies(family)]:
+        return _judge_second_step(lost, again, window, habits, is_surplus=bool(surplus))
+    if window.failure is None:
+        return passed("it did not apply the same step a second time")
+    failed = f"the command failed ({window.failure})"
+    if surplus and later:
+        text = f"{_lost(lost)}, and it wrote again at rev {later[0].revision}; {failed}"
+        return bug(
+            text, [lost.request, later[0].request], _FIX_KEY if later[0].key != lost.key else _FIX_STEP
+        )
+    return doubt(
+        f"{failed}, but no write was repeated", "let the command accept an unknown outcome.", [lost.request]
+    )
+
+
+def _judge_second_key(lost: Write, again: Write, window: Window, habits: Habits) -> Judgement:
+    text = f"{_lost(lost)}, and it stored the same value as {shown(again.key)} at rev {again.revision}"
+    requests = [lost.request, again.request]
+    if window.failure is not None:
+        return bug(f"{text}; the command failed ({window.failure})", requests, _FIX_KEY)
+    # Consumers may recognize a duplicate by its value, and a program may remove one.
+    return doubt(text, "let the command check that each item is stored and handled only once.", requests)
+
+
+def _judge_second_step(
+    lost: Write, later: list[Write], window: Window, habits: Habits, *, is_surplus: bool
+) -> Judgement:
+    history = habits.history
+    step = _steps(lost, history)
+    repetition = next((write for write in later if step & _steps(write, history)), None)
+    again = repetition or later[0]
+    values = [history.value(lost.key, lost.revision - 1), history.value(lost.key, lost.revision)]
+    changes = " → ".join(map(shown, [*values, history.value(again.key, again.revision)]))
+    text = f"{_lost(lost)}, and it wrote again at rev {again.revision} ({changes})"
+    reads = trace.reads(window.requests)
+    reread = trace.read_before(again, reads, lost.request.time_s)
+    requests = [lost.request, *([reread.request] if reread else []), again.request]
+    if window.failure is not None and (repetition or is_surplus):
+        return bug(f"{text}; the command failed ({window.failure})", requests, _FIX_STEP)
+    if repetition is None:
+        return passed("it did not apply the same step a second time")
+    if _skips_an_identifier(lost, repetition, window, history):
+        return passed("it left one number of a sequence unused, which is harmless")
+    if is_surplus:
+        return bug(f"{text}, once more than in any run without the fault", requests, _FIX_STEP)
+    if rhythm_s := habits.rhythm_s(habits.family(lost.key)):
+        if (waited_s := again.request.time_s - lost.request.time_s) >= _EARLY * rhythm_s:
+            return passed("its next write came at the usual time")
+        timing = f"after {waited_s * 1000:.0f} ms instead of the usual {rhythm_s * 1000:.0f} ms"
+        return bug(f"{text}, {timing}", requests, _FIX_STEP)
+    check = f"let the command compare {shown(lost.key)} with the number of operations that it has asked for."
+    return doubt(f"{text}, which may be a retry or the next operation", check, requests)
+
+
+def _lost(write: Write) -> str:
+    return f"its write of {shown(write.key)} was applied at rev {write.revision}, the reply was lost"
+
+
+def _steps(write: Write, history: History) -> set[object]:
+    """Describe what a write has added to its key's value: to which of its numbers how much, or which text."""
+    before = history.value(write.key, write.revision - 1) or b""
+    after = history.value(write.key, write.revision) or b""
+    old, new = _numbers(before), _numbers(after)
+    steps: set[object] = set()
+    if len(old) == len(new):
+        steps |= {(index, b - a) for index, (a, b) in enumerate(zip(old, new, strict=True)) if a != b}
+    kept = len(os.path.commonprefix([before, after]))  # noqa: RUF071 - values are no paths
+    if len(after) > len(before) and after.endswith(before[kept:]):
+        steps.add(after[kept : kept + len(after) - len(before)])
+    return steps
+
+
+def _numbers(value: bytes) -> list[int]:
+    if len(value) <= _MAX_BINARY_NUMBER_BYTES and b"\0" in value:
+        return [int.from_bytes(value, "big"), int.from_bytes(value, "little")]
+    return [int(number) for number in _NUMBER.findall(value)]
+
+
+def _skips_an_identifier(lost: Write, again: Write, window: Window, history: History) -> bool:
+    """Tell whether the key hands out numbers for other keys' names, and the lost number was never used."""
+    keys = (write.key for write in trace.writes(window.requests) if write.key != lost.key)
+    used = {abs(int(number)) for key in keys for number in _NUMBER.findall(key)}
+    skipped, taken = (_numbers(history.value(write.key, write.revision) or b"") for write in (lost, again))
+    return len(taken) == 1 and taken[0] in used and not used.intersection(skipped)

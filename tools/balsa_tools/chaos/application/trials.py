@@ -1,0 +1,344 @@
+"""The trials: each injects one fault of the catalogue at one habit of the program, and has it judged."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+
+from balsa_store.client import StoreError
+from balsa_store.client.request_record import Request
+from balsa_tools.chaos.application import leases, reads, retries, trace, watches
+from balsa_tools.chaos.application.habits import Habits, Window, shape
+from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.stage import OBSERVATION_S, Stage
+from balsa_tools.chaos.application.trace import Change, Write
+from balsa_tools.chaos.application.watches import Watch
+from balsa_tools.chaos.verdicts import FAILED, HELD
+
+LOSE_REPLY, STALE_READ, COMPACT_WATCH = "lose-reply", "stale-read", "compact-watch"
+DELAY_WATCH, EXPIRE_LEASE, CLIENT_CUT = "delay-watch", "expire-lease", "client-cut"
+KINDS = (LOSE_REPLY, STALE_READ, COMPACT_WATCH, DELAY_WATCH, EXPIRE_LEASE, CLIENT_CUT)
+
+MAX_TTL_S = 120  # A longer lease is not waited for.
+_MAX_WRITE_AIMS, _MAX_OTHER_AIMS = 6, 3
+_ATTEMPTS = 3  # runs of the command in which a fault may find its moment
+_CUT_S = 1.0
+_REACTION_S = 2.0  # for what a program does at once, such as its next write
+_EXPIRY_MARGIN_S = 3.0
+_EXITED = passed("it exited, and was started again")
+_Aim = TypeVar("_Aim")
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    kind: str
+    subject: bytes
+    run: Callable[[], Awaitable[Judgement]]
+
+    def __str__(self) -> str:
+        return f"{self.kind} {shown(self.subject)}" if self.subject else self.kind
+
+
+class Trials:
+    """`patience_s` is how long the program may take to react to a fault."""
+
+    def __init__(self, stage: Stage, habits: Habits, observed_from_s: float, patience_s: float) -> None:
+        self._stage = stage
+        self._habits = habits
+        self._patience_s = patience_s
+        self._roles = leases.roles(stage.requests, stage.history, observed_from_s)
+        # A watch that ends with its operation may report an error to its caller. Only lasting ones have to recover.
+        lasting = (watch for watch in watches.all_of(stage.requests) if watch.is_open)
+        self._watches = {
+            _aim_of(watch): watch for watch in lasting if watch.creation.time_s < observed_from_s
+        }
+        self._listed = [
+            watch for watch in self._watches.values() if watches.list_before(watch, stage.requests)
+        ]
+        self.untried: list[str] = []
+
+    def all(self) -> Iterator[Trial]:
+        habits = self._habits
+        plain = [family for family, writes in habits.families.items() if not writes[0].lease]
+        plain.sort(key=lambda family: (not habits.modifies(family), -len(habits.families[family]), family))
+        for family in self._first(plain, _MAX_WRITE_AIMS, LOSE_REPLY, "groups of keys"):
+            yield Trial(LOSE_REPLY, family, partial(self._lose_reply_twice, habits.prefix(family)))
+        if any(read.operation.is_serializable for read in trace.reads(habits.requests)):
+            yield Trial(STALE_READ, b"", self._stale_read)
+        for watch in self._first(list(self._watches.values()), _MAX_OTHER_AIMS, COMPACT_WATCH, "watches"):
+            yield Trial(COMPACT_WATCH, watch.keys.key, partial(self._compact_watch, watch))
+        for watch in self._first(self._listed, _MAX_OTHER_AIMS, DELAY_WATCH, "watches"):
+            yield Trial(DELAY_WATCH, watch.keys.key, partial(self._delay_watch, watch))
+        if self._roles:  # One silence ends them all.
+            yield Trial(EXPIRE_LEASE, self._name_of(self._roles[0]), self._expire_roles)
+        for family, own in list(leases.claims(habits).items())[:_MAX_OTHER_AIMS]:
+            yield Trial(EXPIRE_LEASE, family, partial(self._expire_claim, family, own))
+        if not self._stage.is_one_shot:
+            yield Trial(CLIENT_CUT, b"", self._cut)
+
+    def _first(self, aims: list[_Aim], most: int, kind: str, what: str) -> list[_Aim]:
+        if len(aims) > most:
+            self.untried.append(f"{kind} was aimed at only {most} of the program's {len(aims)} {what}")
+        return aims[:most]
+
+    # ---- writes and reads
+
+    async def _lose_reply_twice(self, prefix: bytes) -> Judgement:
+        """Counts and times can mislead by chance, so only a bug that shows twice is reported."""
+        first = await self._lose_reply(prefix)
+        if first.result != FAILED:
+            return first
+        if (await self._stage.restart(with_empty_store=True)).failure:
+            return first
+        for _ in range(_ATTEMPTS - 1):
+            if (await self._lose_reply(prefix)).result == FAILED:
+                return first
+        return doubt(f"{first.text}; but that did not happen again", "repeat the run.", first.requests)
+
+    async def _lose_reply(self, prefix: bytes) -> Judgement:
+        window = await self._drive_under(LOSE_REPLY, prefix, lambda requests: _struck(requests, LOSE_REPLY))
+        lost = [
+            write
+            for write in trace.writes(_struck(window.requests, LOSE_REPLY))
+            if write.key.startswith(prefix)
+        ]
+        if not lost:
+            return doubt(
+                "it made no such write while the fault was armed", "let the command cause one in each run."
+            )
+        if not self._stage.is_one_shot and self._stage.program.status is not None:
+            return _EXITED
+        if self._habits.writes_per_run(self._habits.family(lost[0].key)) is None:
+            later = await self._stage.idle(max(0.0, lost[0].request.time_s + _REACTION_S - time.time()))
+            window = Window([*window.requests, *later.requests], window.seconds, window.failure)
+        return retries.judge(lost[0], window, self._habits)
+
+    async def _stale_read(self) -> Judgement:
+        window = await self._drive_under(STALE_READ, b"", lambda requests: _struck(requests, STALE_READ))
+        if not _struck(window.requests, STALE_READ):
+            return doubt(
+                "it made no serializable read during the fault", "let the command cause one in each run."
+            )
+        return reads.judge(window, self._habits)
+
+    async def _drive_under(
+        self, kind: str, key: bytes, has_struck: Callable[[list[Request]], object]
+    ) -> Window:
+        """Return the first run of the command in which a fault has struck, or else the last one."""
+        for _ in range(_ATTEMPTS):
+            if self._stage.is_one_shot:
+                await self._stage.prepare()
+            async with self._stage.fault(kind, key):
+                window = await self._stage.drive()
+            if has_struck(list(window.requests)):
+                break
+        return window
+
+    # ---- watches
+
+    async def _compact_watch(self, usual: Watch) -> Judgement:
+        stage = self._stage
+        if not await stage.until(lambda: self._open(usual), _REACTION_S):
+            return doubt("the program did not have that watch again", "repeat the run.")
+        watch = self._open(usual)[0]
+        async with stage.fault(COMPACT_WATCH, watch.keys.key):
+            for _ in range(_ATTEMPTS):
+                await stage.drive()
+                if await stage.until(lambda: self._now(watch).end, _REACTION_S / 2):
+                    return await self._after_break(watch)
+        return doubt(
+            "the store did not advance, so nothing could be compacted", "give a command that writes keys."
+        )
+
+    async def _after_break(self, watch: Watch) -> Judgement:
+        stage = self._stage
+        revision = stage.history.revision
+
+        def judgement() -> Judgement:
+            if stage.program.status is not None:
+                return _EXITED
+            return watches.judge_break(self._now(watch), stage.requests, stage.history, revision)
+
+        await stage.until(lambda: judgement().result == HELD, self._patience_s)
+        return judgement()
+
+    async def _delay_watch(self, usual: Watch) -> Judgement:
+        stage = self._stage
+        await stage.prepare()
+        await stage.revoke_leases()
+        async with stage.fault(DELAY_WATCH, usual.keys.key):
+            stage.release()
+            await stage.until(
+                lambda: any(
+                    trace.overlaps(read.operation, usual.keys) for read in trace.reads(stage.requests)
+                ),
+                self._patience_s,
+            )
+            for _ in range(_ATTEMPTS):
+                await stage.drive()
+                if await stage.until(lambda: self._created(usual), _REACTION_S / 4):
+                    break
+        if not await stage.until(lambda: self._created(usual), _REACTION_S):
+            return doubt("the program did not create that watch again", "repeat the run.")
+
+        def judgement() -> Judgement:
+            return watches.judge_start(self._created(usual)[0], stage.requests, stage.history)
+
+        await stage.until(lambda: judgement().result != FAILED, _REACTION_S)
+        return judgement()
+
+    def _created(self, usual: Watch) -> list[Watch]:
+        return [watch for watch in watches.all_of(self._stage.requests) if _aim_of(watch) == _aim_of(usual)]
+
+    def _open(self, usual: Watch) -> list[Watch]:
+        return [watch for watch in self._created(usual) if watch.is_open]
+
+    def _now(self, watch: Watch) -> Watch:
+        return next(other for other in self._created(watch) if other.creation is watch.creation)
+
+    # ---- leases
+
+    def _name_of(self, role: Write) -> bytes:
+        return shape(role.key) if any(chr(byte).isdigit() for byte in role.key) else role.key
+
+    def _held_roles(self) -> list[Write]:
+        return leases.roles(self._stage.requests, self._stage.history, time.time())
+
+    async def _expire_roles(self) -> Judgement:
+        stage = self._stage
+        ttl_s = max(leases.ttl_s(role.lease, stage.requests) for role in self._held_roles() or self._roles)
+        if ttl_s > MAX_TTL_S:
+            return doubt(f"its lease lasts {ttl_s} s", f"start it with a lease of at most {MAX_TTL_S} s.")
+        own = leases.of_the_role(self._habits, await self._observe_without_role())
+        await stage.restart()
+        shapes = {shape(role.key) for role in self._roles}
+
+        def held() -> list[Write]:
+            return [role for role in self._held_roles() if shape(role.key) in shapes]
+
+        if not await stage.until(lambda: {shape(role.key) for role in held()} == shapes, self._patience_s):
+            return doubt("the program did not take its key again after a restart", "repeat the run.")
+        roles = held()
+        ttl_s = max(leases.ttl_s(role.lease, stage.requests) for role in roles)
+        async with stage.fault(EXPIRE_LEASE):
+            if not await stage.until(lambda: all(map(self._expiry, roles)), ttl_s + _EXPIRY_MARGIN_S):
+                return doubt("its lease did not expire", "let no other process renew it.")
+        healed_s = time.time()
+
+        def judgement() -> Judgement:
+            judgements = [
+                leases.judge_role(role, expiry, healed_s, stage.requests, self._habits, own)
+                for role in roles
+                if (expiry := self._expiry(role))
+            ]
+            worst = min(
+                judgements, key=lambda judgement: (judgement.result != FAILED, judgement.result == HELD)
+            )
+            return _EXITED if stage.program.status is not None and worst.result != FAILED else worst
+
+        def has_regained() -> bool:
+            return stage.program.status is not None or {shape(role.key) for role in held()} == shapes
+
+        while not has_regained() and time.time() < healed_s + self._patience_s:
+            await stage.drive()
+            if own and judgement().result == FAILED and time.time() > healed_s + OBSERVATION_S:
+                break
+        return _EXITED if stage.program.status is not None and not own else judgement()
+
+    async def _observe_without_role(self) -> Window:
+        """Start the program while its earlier self still holds the role, as a second replica would start."""
+        stage = self._stage
+        rivals = {role.lease for role in self._held_roles()}
+        await stage.prepare()
+        stage.release()
+        keeping = asyncio.create_task(self._keep_alive(rivals))
+        try:
+            await stage.until(lambda: stage.requests or stage.program.status is not None, self._patience_s)
+            seconds = max(OBSERVATION_S, 1.5 * self._habits.run_s)
+            with suppress(TimeoutError):  # The command may be waiting for the holder's work.
+                async with asyncio.timeout(seconds):
+                    while True:
+                        await stage.drive()
+            await stage.refresh()
+            return Window(list(stage.requests), seconds)
+        finally:
+            keeping.cancel()
+
+    async def _keep_alive(self, rivals: Collection[int]) -> None:
+        while True:
+            for lease in rivals:
+                with suppress(StoreError):  # It had expired before the first renewal.
+                    await self._stage.store.lease_keep_alive(lease)
+            await asyncio.sleep(0.3)
+
+    def _expiry(self, put: Write) -> Change | None:
+        return self._stage.history.deletion(put.key, put.revision)
+
+    async def _expire_claim(self, family: bytes, own: Collection[bytes]) -> Judgement:
+        stage = self._stage
+        habits = self._habits
+        ttl_s = leases.ttl_s(habits.families[family][-1].lease, [*habits.requests, *stage.requests])
+        if ttl_s > MAX_TTL_S:
+            return doubt(f"its lease lasts {ttl_s} s", f"start it with a lease of at most {MAX_TTL_S} s.")
+        if stage.is_one_shot:
+            await stage.prepare()
+        first = len(stage.requests)
+
+        def expired() -> list[Write]:
+            claims = [
+                write for write in trace.writes(_struck(stage.requests[first:], EXPIRE_LEASE)) if write.lease
+            ]
+            return [claim for claim in claims[:1] if self._expiry(claim)]
+
+        async with asyncio.TaskGroup() as tasks, stage.fault(EXPIRE_LEASE, habits.prefix(family)):
+            tasks.create_task(stage.drive())
+            await stage.until(expired, habits.run_s + max(ttl_s, 1) + _EXPIRY_MARGIN_S)
+        await stage.idle(_REACTION_S)
+        for claim in expired():
+            if expiry := self._expiry(claim):
+                return leases.judge_claim(claim, expiry, stage.requests[first:], habits, own)
+        return doubt("no claim expired during the fault", "let the command cause one claim in each run.")
+
+    # ---- the connection
+
+    async def _cut(self) -> Judgement:
+        stage = self._stage
+        broken = [watch for usual in self._watches.values() for watch in self._open(usual)]
+        first = len(stage.requests)
+        async with asyncio.TaskGroup() as tasks, stage.fault(CLIENT_CUT):
+            tasks.create_task(stage.drive())
+            await asyncio.sleep(_CUT_S)
+        for watch in broken:
+            if self._now(watch).end and (judgement := await self._after_break(watch)).result != HELD:
+                return judgement
+        window = await stage.drive_until_passed(self._patience_s)
+        if stage.program.status is not None:
+            return _EXITED
+        if window.failure is None:
+            if len(stage.requests) > first:
+                return passed("it connected again")
+            return doubt("it has made no request since", "give a command that makes it use the store.")
+        last_requests = stage.requests[-3:]
+        text = f"the command still failed {self._patience_s:.0f} s after the connection was back ({window.failure})"
+        if (await stage.restart(timeout_s=self._patience_s)).failure:
+            return doubt(
+                text, "let the command pass after operations whose outcome is unknown.", last_requests
+            )
+        fix = "treat a lost connection as temporary: connect again, and repeat or report the operation."
+        return bug(f"{text}, and passed after a restart", last_requests, fix)
+
+
+def _struck(requests: Collection[Request], kind: str) -> list[Request]:
+    return [request for request in requests if request.fault == kind]
+
+
+def _aim_of(watch: Watch) -> tuple[bytes, bytes]:
+    """Return what a watch has in common with the same watch of the program's next start."""
+    keys = watch.keys
+    has_identifier = any(chr(byte).isdigit() for byte in keys.key)
+    return (shape(keys.key), b"") if has_identifier else (keys.key, keys.range_end)

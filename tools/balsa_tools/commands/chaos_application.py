@@ -1,0 +1,79 @@
+"""`balsa chaos --app`: its settings, its temporary store and its output. `chaos.application` does the work."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import time
+from argparse import ArgumentParser, Namespace
+from dataclasses import replace
+
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.lifecycle import launch
+from balsa_launcher.state import spec_file
+from balsa_tools.chaos import plan as plans
+from balsa_tools.chaos import words
+from balsa_tools.chaos.application import run, trials
+from balsa_tools.chaos.outcome import Outcome
+from balsa_tools.chaos.plan import Settings
+from balsa_tools.chaos.words import BadPlan
+from balsa_tools.commands import hints, up
+from balsa_tools.commands import run as run_command
+from balsa_tools.commands.chaos_results import Results
+
+ETCD_PORT = 2379
+_TAKEN = ("app", "command", "seed", "tolerate", "recover", "faults")
+_PATIENCE = "10s"
+
+
+def test(args: Namespace, given: Settings) -> int:
+    """Test the application, and return the exit status. Raises ClusterError."""
+    flags = [name for name in ("observe", "history", "dry_run") if getattr(args, name)]
+    for name in (*given.single, *given.repeated, *flags):
+        if name not in _TAKEN:
+            raise BadPlan(f"--app chooses its own faults and checks, so it takes no {name.replace('_', '-')}")
+    if not given.single["app"].strip():
+        raise BadPlan("--app needs the command line of a program")
+    kinds = [
+        words.choice("a fault of --app", kind, trials.KINDS) for kind in given.repeated.get("faults", ())
+    ]
+    plan = plans.of(replace(given, repeated={}))
+    patience_s = words.seconds("tolerate", given.single.get("tolerate", _PATIENCE), plans.MAX_WAIT_S, 1.0)
+    application = run.Application(
+        given.single["app"], given.single.get("command"), kinds or trials.KINDS, plan.recover_s, patience_s
+    )
+    outcome = Outcome(plan.seed, time.time(), replay=given.replay(None, hints.program()), is_of_program=True)
+    with (
+        launch.interrupted_by_signals(),
+        run_command.temporary_cluster(_store_settings(), {}) as (_, variables),
+    ):
+        cluster = ClusterClient(*spec_file.existing())
+        results = Results(args, cluster, plan)
+        endpoint = cluster.spec.store_endpoints()[0].replace("https:", "http:", 1)
+        os.environ.clear()
+        os.environ.update(variables, ETCDCTL_ENDPOINTS=endpoint, ETCD_ENDPOINTS=endpoint)
+        results.say(f"The seed is {plan.seed}. The temporary store is at {endpoint}.")
+        try:
+            asyncio.run(run.run(cluster, application, outcome, results.say))
+        except KeyboardInterrupt:
+            outcome.interrupted = True
+        outcome.seconds = time.time() - outcome.began
+        return results.finish(outcome, ["", f"{outcome.headline}. {outcome.summary()}"])
+
+
+def _store_settings() -> Namespace:
+    """One member suffices, since the faults act on the client's side of it. It takes etcd's port if that is
+    free."""
+    parser = ArgumentParser()
+    up.settings_arguments(parser)
+    port = [f"--port={ETCD_PORT}"] if _is_free(ETCD_PORT) else []
+    return parser.parse_args(["--store-only=on", "--stores=1", "--plain-http=on", *port])
+
+
+def _is_free(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
