@@ -60,6 +60,7 @@ from balsa_store.service.service import VERSION, StoreService
 from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from balsa_store.traffic.connection import Traffic
+from balsa_store.traffic.faults import injector
 from balsa_store.traffic.recorder import Recorder, is_logged
 
 STOP_GRACE_S = 2.0
@@ -195,7 +196,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
         work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
         tasks += [asyncio.create_task(chore) for chore in (*work, housekeeping.tend_scratch(scratch))]
-        with power_loss.obeyed(disk):
+        with power_loss.obeyed(disk), injector.obeyed(service, traffic):
             await lifecycle.until_stopped(*tasks)
     finally:
         for listener in listeners:
