@@ -27,9 +27,12 @@ def count_order():
 
 def rename(name):
     """Store the shop's name, and return it as it is stored."""
-    etcd.put({"/shop/name": name})
-    # 2. Only a linearizable read is sure to see the write.
-    return etcd.get("/shop/name")[0]
+    while True:
+        with suppress(OSError):
+            etcd.put({"/shop/name": name})
+            # 2. Only a linearizable read is sure to see the write.
+            return etcd.get("/shop/name")[0]
+        time.sleep(0.1)
 
 
 def follow_settings():

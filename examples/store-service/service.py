@@ -23,8 +23,11 @@ def count_order():
 
 def rename(name):
     """Store the shop's name, and return it as it is stored."""
-    etcd.put({"/shop/name": name})
-    return etcd.get("/shop/name", serializable=True)[0]
+    while True:
+        with suppress(OSError):
+            etcd.put({"/shop/name": name})
+            return etcd.get("/shop/name", serializable=True)[0]
+        time.sleep(0.1)
 
 
 def follow_settings():

@@ -73,7 +73,7 @@ def judge_role(
     told = [request for request in requests if request.lease == role.lease and request.outcome == EXPIRED]
     evidence = [role.request, *told[:1]]
     text = f"{shown(role.key)} expired with its lease at rev {expiry.revision}"
-    fence = _FENCE.format(key=shown(shape(role.key)))
+    fence = _FENCE.format(key="the leased key")
     if late:
         last = late[-1]
         after_s = last.request.time_s - healed_s

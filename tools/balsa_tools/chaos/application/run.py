@@ -168,7 +168,7 @@ class _Run:
         """Make sure that the next trial begins with a program that works, so that it is not blamed for this one."""
         stage = self._stage
         seems_well = judgement.result == HELD and stage.program.status is None
-        if seems_well and not (stage.has_exercise and (await stage.drive()).failure):
+        if seems_well and (stage.has_just_passed or not (await stage.drive()).failure):
             return
         # A bug may have left wrong data, so the program starts as it did at first.
         if failure := (await stage.restart(with_empty_store=True)).failure:

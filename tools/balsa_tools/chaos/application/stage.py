@@ -45,6 +45,7 @@ class Stage:
         self.store = store
         self.has_exercise = exercise is not None
         self.is_one_shot = False  # The program does its work and exits, so each of its runs is the exercise.
+        self.has_just_passed = False  # the latest run of the command
         self._cluster = cluster
         self._cursor = record_reader.Cursor()
         self._command = command
@@ -174,6 +175,7 @@ class Stage:
             await self.until(lambda: self.program.status is not None, limit_s)
             if self.is_one_shot and self.program.status != 0:
                 failure = f"exit status {self.program.status}" if self.program.status else "it did not end"
+        self.has_just_passed = failure is None
         await self._settle()
         return Window(self.requests[first:], time.monotonic() - began_s, failure)
 

@@ -127,7 +127,8 @@ def judge_break(watch: Watch, requests: Sequence[Request], history: History, las
     ending = "was cancelled as compacted" if is_compacted else "was broken"
     text = f"its watch on {shown(watch.keys.key)} {ending} after rev {watch.end.revision}"
     fix = _FIX_COMPACTED if is_compacted else _FIX_BROKEN
-    evidence = [watch.creation, watch.end, *(other.creation for other in (*refused[:2], *resumed[:1]))]
+    refusals = [request for other in refused[:2] for request in (other.creation, other.end) if request]
+    evidence = [watch.creation, watch.end, *refusals, *(other.creation for other in resumed[:1])]
     loss = f", so it missed {_named(missed)}" if missed else ""
 
     if not resumed and not relisted:
