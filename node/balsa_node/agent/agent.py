@@ -231,7 +231,7 @@ class Agent:
             seccomp=SeccompProfiles(self._options.root / "seccomp", self._options.seccomp_default),
             unsafe_sysctls=self._options.unsafe_sysctls,
             services=self._services.list,
-            build_walls=self._networking.policies.pod_starts,
+            build_walls=self._networking.pod_starts,
             runtime_class=lambda name: self._client.find(gvr.RUNTIME_CLASSES, name),
             node=self._node.facts,
             forget_tokens=self._storage.forget_credentials,

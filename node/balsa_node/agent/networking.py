@@ -27,6 +27,7 @@ from balsa_node.dns.node_dns import DnsOptions, NodeDns
 from balsa_node.dns.standby_link import PROGRAM, StandbyLink
 from balsa_node.network import ipv6
 from balsa_node.network.egress import loopback_ports
+from balsa_node.network.egress.pod_notes import PodNotes
 from balsa_node.network.egress.policy import Egress, Policy
 from balsa_node.network.held_sockets import HeldSockets
 from balsa_node.network.interface import Network
@@ -51,16 +52,25 @@ class Networking:
     ) -> None:
         self._options, self._client, self._network = options, client, network
         self._informers, self._events, self._node = informers, events, node
+        self._pod_notes = PodNotes(options.root)
         self._held = HeldSockets.of_supervisor()
         self.dns = self._make_dns()
         self.policies = self._make_policies()
         self._proxy = self._make_proxy()
         if isinstance(network, NetnsNetwork):
             network.report_closed_ports(self._report_closed_port)
+            network.report_host_connections(self._pod_notes.note)
 
     def start_policies(self, sandboxes: Iterable[SandboxStatus]) -> None:
         """Start to enforce NetworkPolicies, also on the sandboxes that an earlier agent has left."""
-        self.policies.start({sandbox.id: _owner_of(sandbox.config) for sandbox in sandboxes})
+        owners = {sandbox.id: _owner_of(sandbox.config) for sandbox in sandboxes}
+        self._pod_notes.start(owners)
+        self.policies.start(owners)
+
+    async def pod_starts(self, pod: Object, sandbox_id: str) -> None:
+        """Prepare for the connections of a pod that has its address but no containers yet."""
+        self._pod_notes.add(sandbox_id, pod, await self._network.allocated())
+        await self.policies.pod_starts(pod, sandbox_id)
 
     async def start_proxy(self) -> None:
         """Start the service proxy. A node without one removes the rules that an earlier proxy has left."""

@@ -79,6 +79,18 @@ class NetnsNetwork:
         if self._outside is not None:
             self._outside.on_closed_port = report
 
+    def report_host_connections(self, report: Callable[[str, socket.socket], None]) -> None:
+        """Call `report` with the ID of the sandbox and the relaying socket whenever a pod connects to the machine's
+        loopback interface."""
+
+        def on_connection(client: str, relaying: socket.socket) -> None:
+            for sandbox_id, pod in self._pods.items():
+                if client in pod.ips:
+                    report(sandbox_id, relaying)
+
+        if self._outside is not None:
+            self._outside.on_host_connection = on_connection
+
     async def start(self) -> None:
         """Set up the node's network namespace and its egress, and connect it to the bridge between the nodes.
         Raises HolderGone if the cluster's network does not exist."""

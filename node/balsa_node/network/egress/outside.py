@@ -8,6 +8,7 @@ import os
 import socket
 from collections.abc import Callable
 
+from balsa_node.network.addresses import HOST_ADDRESS
 from balsa_node.network.egress.policy import Policy, has_ipv6
 from balsa_node.network.relay import Address
 
@@ -34,6 +35,8 @@ class Outside:
         self.policy = policy
         # This is called with the client's address and the port when a port of the host's loopback is refused.
         self.on_closed_port: Callable[[str, int], None] = lambda _client, _port: None
+        # This is called with the client's address and the socket before a TCP connection to that loopback is made.
+        self.on_host_connection: Callable[[str, socket.socket], None] = lambda _client, _socket: None
         self.has_ipv6 = has_ipv6
         self._make = make
 
@@ -53,6 +56,8 @@ class Outside:
                 made.connect((target, destination[1]))
             else:
                 keep_alive(made)
+                if destination[0] == HOST_ADDRESS:
+                    self.on_host_connection(client, made)
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     await asyncio.get_running_loop().sock_connect(made, (target, destination[1]))
         except BaseException:
