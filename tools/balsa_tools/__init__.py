@@ -9,6 +9,7 @@ From top to bottom, each layer imports only those below it:
     kind/               what `balsa kind` needs to stand in for kind
     sweep/, envtest/    for authors of operators
     chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
+    store_clients/      the store's clients and the history of its keys, from the members' records
     choice/             the rules that find the cluster and the store that a command means
     evidence/           what was observed of pods, for `balsa why`, `chaos` and `up`; it imports why/
     report/             the page and the charts of the HTML reports

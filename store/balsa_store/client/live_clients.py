@@ -22,7 +22,9 @@ class WatchState(msgspec.Struct, frozen=True):
     start_revision: int  # as the client asked for it
     sent_revision: int  # The watcher has been sent all its events up to this revision.
     behind: int  # how many revisions the store is ahead of that
-    stalled_s: float = 0.0  # for how long the member has had events that the client has not taken
+    stalled_s: float = (
+        0.0  # for how long the client has not taken its events, or since the watch was cancelled
+    )
     is_compacted: bool = False
 
     @property

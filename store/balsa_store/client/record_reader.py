@@ -7,6 +7,7 @@ where that member's record was left.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -58,22 +59,27 @@ async def read(
     parts: Sequence[str] = (r.WRITES, r.READS),
     keeps: Callable[[r.Row], bool] | None = None,
     timeout_s: float = TIMEOUT_S,
+    limit: int = 0,
 ) -> Reading:
-    """Return the requests that have ended since the cursor, or those for whose rows `keeps` is true."""
+    """Return the requests that have ended since the cursor, or those for whose rows `keeps` is true.
+    With a `limit`, return only the last ones."""
 
     async def of_member(url: str) -> tuple[list[r.Request], list[Gap], int]:
-        requests: list[r.Request] = []
+        kept: dict[str, deque[r.Row]] = {part: deque(maxlen=limit or None) for part in parts}
+        member = ""
         gaps: dict[str, Gap] = {}
         query = r.Query(dict.fromkeys(parts, cursor.stamps.get(url, int(cursor.since_s * 1e6))))
         while query.after:
             page = await _ask(client, url, r.REQUESTS_PATH, query, r.Page, timeout_s)
             for part, piece in page.parts.items():
                 rows = (row for _, payload in piece.blocks for row in _rows(payload))
-                requests += (request for row in filter(keeps, rows) for request in row.requests(page.member))
+                kept[part] += filter(keeps, rows)
                 if piece.dropped_until:
                     gaps[part] = Gap(page.member, part, piece.dropped_until / 1e6)
+            member = page.member
             unread = {part: piece.cursor for part, piece in page.parts.items() if piece.cursor < page.until}
             query = r.Query(unread, page.until)
+        requests = [request for rows in kept.values() for row in rows for request in row.requests(member)]
         return requests, list(gaps.values()), query.until
 
     answers, failures = await _ask_all(client, of_member)
@@ -81,7 +87,7 @@ async def read(
     requests.sort(key=lambda request: request.time_s + request.duration_s)
     stamps = {**cursor.stamps, **{url: stamp for url, (_, _, stamp) in answers.items()}}
     gaps = [gap for _, found, _ in answers.values() for gap in found]
-    return Reading(requests, Cursor(cursor.since_s, stamps), gaps, failures)
+    return Reading(requests[-limit:], Cursor(cursor.since_s, stamps), gaps, failures)
 
 
 async def live(client: StoreClient, timeout_s: float = TIMEOUT_S) -> live_clients.LiveView:
@@ -103,7 +109,7 @@ async def _ask_all(
         if isinstance(outcome, StoreError):
             is_unknown = outcome.code == Code.NOT_FOUND or outcome.message.startswith("HTTP 404")
             reason = "it is an etcd or an older Balsa, which keeps no record" if is_unknown else str(outcome)
-            failures[url] = reason.removeprefix(f"{url}: ")
+            failures[url] = reason.replace(f"{url}: ", "")
         elif isinstance(outcome, BaseException):
             raise outcome
         else:

@@ -8,6 +8,8 @@ from typing import Literal
 import msgspec
 from msgspec.structs import astuple, replace
 
+from balsa_store.mvcc.query import in_range
+
 REQUESTS_PATH = "/balsa/1/requests"
 # These are the parts of a record: the users' writes, their other requests, and those of Balsa's own processes.
 WRITES, READS, BALSA = "writes", "reads", "balsa"
@@ -15,6 +17,10 @@ WRITES, READS, BALSA = "writes", "reads", "balsa"
 OK, COMPARE_FAILED, EXPIRED, COMPACTED = "ok", "compare failed", "expired", "compacted"
 CANCELLED, DISCONNECTED = "cancelled", "disconnected"
 WATCH_CREATE, WATCH_END, LEASE_EXPIRE = "WatchCreate", "WatchEnd", "LeaseExpire"
+
+
+def parts(with_balsa: bool) -> tuple[str, ...]:
+    return (WRITES, READS, BALSA) if with_balsa else (WRITES, READS)
 
 
 class Client(msgspec.Struct, frozen=True):
@@ -56,6 +62,10 @@ class Operation(msgspec.Struct, frozen=True):
     is_serializable: bool = False
     count: int = 0  # how many keys a get has found, or a delete has deleted
     target: str = ""  # what a comparison looks at: VERSION, CREATE, MOD, VALUE or LEASE
+
+    def overlaps(self, key: bytes, range_end: bytes = b"") -> bool:
+        """Tell whether this operation and a key or range can have a key in common."""
+        return in_range(key, self.key, self.range_end) or in_range(self.key, key, range_end)
 
 
 class Request(msgspec.Struct, frozen=True):

@@ -37,7 +37,10 @@ def action(request: Request) -> str:
     if len(operations) > _MAX_OPERATIONS:
         texts.append(f"and {len(operations) - _MAX_OPERATIONS} more")
     if request.lease and (not operations or request.method == LEASE_EXPIRE):
-        texts = [f"lease {request.lease:x}" + (f" ttl {request.ttl_s}s" if request.ttl_s > 0 else ""), *texts]
+        texts = [
+            f"lease {request.lease:016x}" + (f" ttl {request.ttl_s}s" if request.ttl_s > 0 else ""),
+            *texts,
+        ]
     return f"{request.method} {', '.join(texts)}".rstrip()
 
 
@@ -77,5 +80,5 @@ def _operation(operation: Operation, has_kind: bool) -> str:
     if operation.is_serializable:
         words.append("(serializable)")
     if operation.lease:
-        words.append(f"with lease {operation.lease:x}")
+        words.append(f"with lease {operation.lease:016x}")
     return " ".join(words)

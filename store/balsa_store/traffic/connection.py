@@ -123,7 +123,8 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         self.gate: Gate | None = None
         self.fault = ""  # While this is set, the record names it as the fault of each request.
         self.watch_streams: dict[ClientWatches, None] = {}
-        self.compacted_watches: dict[tuple[bytes, bytes], WatchState] = {}  # by their range
+        # These watches were cancelled as compacted at these times, and have not been replaced.
+        self.compacted_watches: dict[tuple[bytes, bytes], tuple[float, WatchState]] = {}
         # Tells whether the client still waits for the call with this number. gRPC replaces it.
         self.awaits: Callable[[int], bool] = _always
         self.reads_part = r.BALSA if client.is_balsa else r.READS
@@ -253,7 +254,8 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
     def watch_states(self) -> Iterator[WatchState]:
         for stream in self.watch_streams:
             yield from stream.states()
-        yield from self.compacted_watches.values()
+        for cancelled_at, state in self.compacted_watches.values():
+            yield msgspec.structs.replace(state, stalled_s=time.monotonic() - cancelled_at)
 
     def reset(self) -> None:
         """End the connection at once, whatever its gate holds back. No further reply reaches the client."""

@@ -163,7 +163,7 @@ class ClientWatches(WatchObserver):
         if outcome == r.COMPACTED:
             compacted = self.connection.compacted_watches
             state = self._state(watch, sent_revision, is_compacted=True)
-            compacted[state.key, state.range_end] = state
+            compacted[state.key, state.range_end] = time.monotonic(), state
             if len(compacted) > _MAX_COMPACTED:
                 del compacted[next(iter(compacted))]
 

@@ -219,7 +219,7 @@ GROUPS = {
     "History and snapshots": (
         # `balsa_tools.cli` runs this one itself, because argparse would take "-10m" for a flag.
         Command("at", "run a read-only command against a past state: balsa at -10m kubectl get pods"),
-        Command("history", "show every change to an object or a namespace", needs_api=True),
+        Command("history", "show every change to an object, a namespace or a key of the store"),
         Command(
             "revert",
             "return an object to a past state: balsa revert deployment/web --to -10m",

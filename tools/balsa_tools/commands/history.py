@@ -1,11 +1,16 @@
-"""`balsa history [KIND[/NAME]]`: every change of an object, a kind or a namespace: when, who, what, and why."""
+"""`balsa history [KIND[/NAME]]`: every change of an object, a kind or a namespace: when, who, what, and why.
+
+`balsa history key/KEY` shows the changes of a key of the store, as `balsa store history` does.
+"""
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from balsa_base.program import output
@@ -13,6 +18,7 @@ from balsa_control_plane.journal import BadJournal, Change, Journal, Moment, Ref
 from balsa_control_plane.journal.journal import NOW, START
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
+from balsa_launcher.state import spec_file
 from balsa_tools.commands.hints import as_typed
 from balsa_tools.past import history_text, journals, kinds, moment, source
 from balsa_tools.past.change_filter import ChangeFilter, differences
@@ -27,7 +33,8 @@ def arguments(parser: ArgumentParser) -> None:
         "target",
         nargs="*",
         metavar="KIND/NAME",
-        help="an object, such as deployment/web, or a kind (default: all kinds but Events and Leases)",
+        help="an object, such as deployment/web, or a kind (default: all kinds but Events and Leases); "
+        "key/KEY is a key of the store",
     )
     parser.add_argument("-n", "--namespace", help="the namespace (default: from your kubeconfig)")
     parser.add_argument(
@@ -46,6 +53,9 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     home = Home.find()
+    if (key := _key_of_store(args.target, home)) is not None:
+        return _show_key(key, args)
+    spec_file.require_api("`balsa history` of an object")
     if args.follow:
         moment.require_present("history --follow")
     journal = journals.up_to_date(home, as_typed)
@@ -57,6 +67,36 @@ def run(args: Namespace) -> int:
         return _show_history(journal, ChangeFilter(target, namespace, not args.no_status), args)
     except BadJournal as error:
         raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
+
+
+def _key_of_store(target: Sequence[str], home: Home) -> str | None:
+    """Return the KEY of `key/KEY` or `key KEY`, unless a custom resource is called `key`."""
+    kind, _, key = "/".join(target).partition("/")
+    if kind != "key" or len(target) > 2:
+        return None
+    if not spec_file.is_store_only(home):
+        with suppress(ClusterError, BadJournal):
+            kinds.selection([kind], "", journals.up_to_date(home, as_typed))
+            return None
+    if not key:
+        raise ClusterError(
+            "name the key, such as key/app/counter; `balsa store history --prefix` shows several"
+        )
+    return key
+
+
+def _show_key(key: str, args: Namespace) -> int:
+    from balsa_tools.commands import store  # The history of objects does without the store's client.
+
+    moment.require_present("history key/KEY")
+    store.arguments(parser := ArgumentParser())
+    of_store = parser.parse_args(["history", "--limit=0" if args.since else "--limit=100", "--", key])
+    of_store.since = args.since
+    of_store.follow = args.follow
+    of_store.write_out = args.output
+    # `key/app/counter` may also mean the key /app/counter.
+    of_store.other_keys = () if key.startswith("/") else (b"/" + os.fsencode(key),)
+    return store.run(of_store)
 
 
 def _show_history(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:

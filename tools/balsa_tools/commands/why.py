@@ -40,6 +40,7 @@ from balsa_tools.why import (
     store,
     target,
     urls,
+    watchers,
 )
 from balsa_tools.why.cause import Cause
 from balsa_tools.why.world import World, has_ended
@@ -125,6 +126,8 @@ def _explain_store(home: Home) -> Cause:
     rows = health.processes(home)
     statuses = dict(health.store_statuses(home, rows))
     cause = store.explain(rows, statuses, survey)
+    if stuck := watchers.find(home, statuses):
+        cause = stuck if cause.healthy else replace(cause, because=(*cause.because, stuck))
     if refusal := store_refusal.of_members(statuses.items()):
         return replace(store.of_refusal(refusal), because=() if cause.healthy else (cause,))
     return cause
@@ -138,8 +141,9 @@ def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
     # With several machines, the survey covers the store.
     if spec and spec.store_names() and not spec.other_servers():
         causes += [each for each in [_explain_store(state.home)] if not each.healthy]
-    elif whole.refusal:
-        causes.append(whole.refusal)
+    else:
+        stuck = watchers.find(state.home, spec.store_members()) if spec and not spec.etcd_servers else None
+        causes += filter(None, (whole.refusal, stuck))
     missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
     cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
     cause = replace(cause, facts=(*cause.facts, *remarks))

@@ -7,6 +7,7 @@ world   holds the fetched objects, and answers queries about them
 cause   the result of an explanation
 render  formats it as text for people, or as JSON for programs
 urls    lists the URLs of an Ingress or a Service, and says which answer; `probe` tries one
+watchers finds the watchers of the store that lag or were compacted
 
 The explanations are pure:
 

@@ -1,4 +1,11 @@
-"""etcdctl's everyday commands, as `balsa store put` and its siblings."""
+"""etcdctl's everyday commands, as `balsa store put` and its siblings, and those that show the store's clients.
+
+arguments   grammar, command_line, go_strings, connection, guard
+keys        keys, transactions, leases, locks with process_tree
+members     members, endpoints
+clients     clients, record
+output      etcdctl's formats
+"""
 
 from __future__ import annotations
 
@@ -15,7 +22,7 @@ from balsa_launcher.cluster_spec import ETCD_PREFIX
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.health import absences
 from balsa_launcher.home import Home
-from balsa_store import alarms
+from balsa_store import alarms, own_client
 from balsa_store.client import NoSpace, OutcomeUnknown, StoreClient, StoreError, Unavailable
 from balsa_store.client.errors import PermissionDenied
 from balsa_tools.commands.hints import say
@@ -30,6 +37,8 @@ _OUTAGE_CHECK_S = 2.0  # A failover is over sooner.
 
 def run(args: Namespace) -> int:
     target = args.target = connection.find(args)
+    if args.only_looks:
+        own_client.marked(target.context)
     if args.prepare:  # The input is read before the event loop starts, so that Ctrl-C can interrupt the read.
         args.prepare(args)
     try:

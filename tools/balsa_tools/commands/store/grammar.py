@@ -9,11 +9,12 @@ from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAc
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from balsa_base.program.flags import parse_duration
 from balsa_launcher.store_access import REQUEST_TIMEOUT_S
 from balsa_store.client import etcdctl_flags
 from balsa_tools.commands import STORE_PROGRAMS
 from balsa_tools.commands.hints import say
-from balsa_tools.commands.store import endpoints, keys, leases, locks, members, transactions
+from balsa_tools.commands.store import clients, endpoints, keys, leases, locks, members, record, transactions
 
 _INT64_END = 2**63
 _MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
@@ -39,6 +40,13 @@ def arguments(parser: ArgumentParser) -> None:
     _compact(
         _action(actions, "compact", "discard the history before a revision", keys.compact, alias="compaction")
     )
+    _clients(_question(actions, "clients", "list the connected clients, busiest first", clients.clients))
+    _with_balsa(_question(actions, "watches", "list who watches which keys, and who lags", clients.watches))
+    _question(actions, "locks", "list who holds each lock, and who waits", clients.locks).add_argument(
+        "lock", type=os.fsencode, nargs="?", metavar="LOCK", help="only this lock or election"
+    )
+    _requests(_question(actions, "requests", "print the requests that clients have sent", record.requests))
+    _history(_question(actions, "history", "print who has changed a key, when, and to what", record.history))
     _member(_group(actions, "member", "list the members"))
     _endpoint(_group(actions, "endpoint", "show the status or the health of each endpoint"))
     _alarm(_group(actions, "alarm", "list or disarm alarms"))
@@ -77,13 +85,30 @@ def _action(
         allow_abbrev=False,
         aliases=[alias] if alias else [],
     )
-    parser.set_defaults(act=act, force=False, changes=changes, prepare=None, refuse=parser.error)
+    parser.set_defaults(
+        act=act, force=False, changes=changes, prepare=None, only_looks=False, refuse=parser.error
+    )
     add = parser.add_argument
     formats = ("simple", "json", "table") if has_table else ("simple", "json")
     add("-w", "--write-out", choices=formats, default="simple", help="the output's format")
     add("--hex", action="store_true", help="print keys and values as hexadecimal escapes")
     if changes:
         add("--force", action="store_true", help="allow changes to keys that Kubernetes owns")
+    _connection(parser)
+    return parser
+
+
+def _question(
+    actions: _SubParsersAction[ArgumentParser], name: str, text: str, act: Callable[..., Awaitable[None]]
+) -> ArgumentParser:
+    """Add a command about the store's clients, which does not count as one of them."""
+    parser = actions.add_parser(
+        name, help=text, description=f"{text[0].upper()}{text[1:]}.", allow_abbrev=False
+    )
+    parser.set_defaults(act=act, changes=False, prepare=None, only_looks=True, hex=False)
+    parser.add_argument(
+        "-w", "--write-out", choices=("simple", "json"), default="simple", help="the output's format"
+    )
     _connection(parser)
     return parser
 
@@ -235,6 +260,59 @@ def _elect(parser: ArgumentParser) -> None:
 def _compact(parser: ArgumentParser) -> None:
     parser.add_argument("revision", type=_decimal)
     parser.add_argument("--physical", action="store_true", help="wait until the space is freed")
+
+
+def _with_balsa(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "--all", action="store_true", help="include Balsa's own processes, such as the API servers"
+    )
+
+
+def _clients(parser: ArgumentParser) -> None:
+    _with_balsa(parser)
+    add = parser.add_argument
+    add(
+        "--since",
+        metavar="TIME",
+        help="count from TIME, such as 5m, and include clients that have left (default: 10s)",
+    )
+    add("--sort-by", choices=("requests", "latency"), default="requests", help="what to put first")
+
+
+def _requests(parser: ArgumentParser) -> None:
+    add = parser.add_argument
+    add("key", type=os.fsencode, nargs="?", help="only requests that concern this key")
+    _of_the_past(parser, "requests")
+    add("--client", default="", metavar="WHO", help="only of this program, PID, pod, address or user/NAME")
+    add(
+        "--slower-than",
+        type=parse_duration,
+        default=0.0,
+        metavar="DURATION",
+        help="only slow ones, such as 100ms",
+    )
+    add("--failed", action="store_true", help="only those that failed, or whose client got no reply")
+    _with_balsa(parser)
+
+
+def _history(parser: ArgumentParser) -> None:
+    parser.add_argument("key", type=os.fsencode)
+    _of_the_past(parser, "changes")
+    parser.set_defaults(other_keys=())
+
+
+def _of_the_past(parser: ArgumentParser, what: str) -> None:
+    add = parser.add_argument
+    add("--prefix", action="store_true", help="all keys that begin with the key")
+    add("--since", metavar="TIME", help=f"only {what} after TIME, such as 5m or 14:05:30")
+    add(
+        "--limit",
+        type=_number,
+        default=100,
+        metavar="N",
+        help=f"only the last N {what}; 0 means all (default: 100)",
+    )
+    add("-f", "--follow", action="store_true", help=f"continue to print new {what}")
 
 
 def _member(actions: _SubParsersAction[ArgumentParser]) -> None:
