@@ -66,6 +66,29 @@ def test_the_status_says_who_is_cut_off(supervisor: Supervisor, kind: str, is_cu
     assert [row["cut_off"] for row in supervisor._status()["processes"]] == [is_cut_off]
 
 
+def test_a_fault_of_clients_is_armed_in_members_without_impairing_them(
+    supervisor: Supervisor, monkeypatch
+) -> None:
+    monkeypatch.setattr("balsa_launcher.faults.journals._CONFIRMATION_TIMEOUT_S", 0)
+    supervisor.children["store-2"] = Child(Process("store-2", "store", (), 0))
+    supervisor.children["node-1"] = Child(Process("node-1", "node", (), 0))
+    fault = {"kind": "lose-reply", "clients": ["all"]}
+    for _ in range(32):
+        inject(supervisor, "", fault=fault, processes=["node-1"])
+    with pytest.raises(ClusterError, match="32 faults already"):
+        inject(supervisor, "", fault=fault)
+    assert sorted(path.name for path in supervisor.home.faults.glob("*-?")) == ["store-1", "store-2"]
+    assert supervisor.leases.of("store-1") == []
+    supervisor._handle_request({"op": "heal"})
+    assert list(supervisor.home.faults.iterdir()) == []
+
+
+def test_a_fault_of_clients_needs_balsas_own_store(supervisor: Supervisor) -> None:
+    supervisor.children.clear()
+    with pytest.raises(ClusterError, match="runs on an existing etcd"):
+        inject(supervisor, "", fault={"kind": "client-cut", "clients": ["all"]})
+
+
 def test_links_between_members_are_cut_and_healed_one_by_one(supervisor: Supervisor) -> None:
     for name, component in (("store-2", "store"), ("store-3", "store"), ("node-1", "node")):
         supervisor.children[name] = Child(Process(name, component, (), 0))

@@ -39,7 +39,13 @@ def test_every_kind_comes_and_is_explained() -> None:
     process_faults = {
         name
         for name, kind in KINDS.items()
-        if not (kind.of_pods or kind.is_graceful or kind.component == MACHINE or name == TIME_SKIP)
+        if not (
+            kind.of_pods
+            or kind.of_clients
+            or kind.is_graceful
+            or kind.component == MACHINE
+            or name == TIME_SKIP
+        )
     }
     round_count = sum(len(KINDS[name].usual) for name in process_faults)
     assert {each.fault.kind for [each] in rounds(f"--rounds {round_count}")} == process_faults, (

@@ -1,0 +1,63 @@
+"""The gate that holds back a connection's bytes."""
+
+import asyncio
+from unittest.mock import Mock
+
+import pytest
+
+from balsa_store.client.request_record import Client
+from balsa_store.traffic.connection import ClientConnection, Traffic
+from balsa_store.traffic.faults import gate
+from balsa_store.traffic.faults.gate import SILENT, Budget, Delays, HoldingGate
+
+
+class Silenced:
+    """A connection behind a gate, between a socket and a protocol that only record their calls."""
+
+    def __init__(self):
+        self.protocol = Mock()
+        self.socket = Mock(is_closing=lambda: False)
+        self.delays = Delays(SILENT, SILENT)
+        self.budget = Budget()
+        self.connection = ClientConnection(Traffic(), self.protocol, Client(""))
+        self.connection.connection_made(self.socket)
+        self.protocol.reset_mock()
+        self.gate = HoldingGate(self.connection, lambda: self.delays, lambda: None, self.budget)
+        self.connection.gate = self.gate
+
+
+@pytest.fixture
+async def silenced():
+    return Silenced()
+
+
+async def test_bytes_and_the_end_keep_their_order(silenced):
+    silenced.connection.data_received(b"first")
+    assert silenced.protocol.mock_calls == []
+    silenced.delays = Delays()
+    silenced.connection.data_received(b"second")
+    silenced.connection.connection_lost(None)
+    silenced.gate.release()
+    assert [call.args for call in silenced.protocol.mock_calls] == [(b"first",), (b"second",), (None,)]
+    assert silenced.budget.held_bytes == 0
+
+
+async def test_a_reset_drops_the_bytes_but_not_the_end(silenced):
+    silenced.connection.data_received(b"request")
+    silenced.connection.write(b"reply")
+    silenced.connection.connection_lost(None)
+    gate.reset(silenced.connection)
+    await asyncio.sleep(0)
+    assert [call[0] for call in silenced.protocol.mock_calls] == ["connection_lost"]
+    assert not silenced.connection.traffic.connections
+    assert not silenced.socket.write.called
+    assert silenced.budget.held_bytes == 0
+
+
+async def test_a_connection_that_exceeds_the_budget_is_reset(silenced, monkeypatch):
+    monkeypatch.setattr(gate, "MAX_HELD_BYTES", 2000)
+    silenced.connection.write(bytes(1000))
+    assert not silenced.socket.abort.called
+    silenced.connection.write(bytes(1000))
+    assert silenced.socket.abort.called
+    assert silenced.budget.held_bytes == 0
