@@ -17,6 +17,8 @@ objects            `Namespace`: apply, get, list, delete and wait, with the help
 api                the HTTPS client of the API server
 manifests          reads what is to be applied; `yaml_documents` parses its YAML
 pytest_plugin      fixtures, markers and options; `pytest_session`, `pytest_store` and `pytest_sweep` implement them
+pytest_markers     injects the faults of markers
+pytest_artifacts   saves the logs of failed tests
 pytest_isolation   keeps tests away from the user's own cluster and store
 server_warnings    the API server's warnings, as Python's
 own_data           undoes a test's changes to the store's keys, leases and users

@@ -115,6 +115,12 @@ class Cluster(Namespace):
         """Return the variables by which other programs find the cluster: KUBECONFIG and BALSA_HOME."""
         return {"KUBECONFIG": str(self.kubeconfig), "BALSA_HOME": str(self._balsa.home)}
 
+    @property
+    def store_endpoints(self) -> list[str]:
+        """Return the client URLs of the store's members, or none if the cluster does not exist."""
+        endpoints = self._balsa.store_variables().get("ETCDCTL_ENDPOINTS")
+        return endpoints.split(",") if endpoints else []
+
     @contextmanager
     def _pointing_here(self) -> Iterator[None]:
         """Point this process's environment variables to the running cluster and its store while the block runs."""

@@ -84,6 +84,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             items[at] = Swept.from_parent(item.parent, name=item.name, test=item, marker=marker)
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Fail a test whose fault has no cluster, since it would otherwise pass without the fault."""
+    if not isinstance(item, pytest.Function) or not item.get_closest_marker("balsa_fault"):
+        return
+    if {"balsa_cluster", "balsa_store_cluster"}.isdisjoint(item.fixturenames):
+        fixtures = "balsa_cluster, balsa_namespace, balsa_store or balsa_store_cluster"
+        pytest.fail(f"a test with the marker balsa_fault must use {fixtures}", pytrace=False)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Attach the API server's new warnings to the report, which pytest-xdist then sends to its controller."""
@@ -132,11 +141,13 @@ def balsa_namespace(request: pytest.FixtureRequest, balsa_cluster: Cluster) -> I
 
 
 @pytest.fixture(scope="session")
-def balsa_store_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def balsa_store_cluster(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Cluster]:
     """The cluster of three members behind `balsa_store`, whose methods kill, pause and cut them off."""
     from balsa_cluster.pytest_store import running
 
-    with running(tmp_path_factory.mktemp("balsa-store")) as cluster:
+    with running(request.config, tmp_path_factory) as cluster:
         yield cluster
 
 

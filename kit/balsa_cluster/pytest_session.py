@@ -12,31 +12,21 @@ import itertools
 import os
 import re
 import shlex
-import threading
-import zlib
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from balsa_cluster import IN_A_SWEEP
+from balsa_cluster import IN_A_SWEEP, pytest_artifacts, pytest_markers
 from balsa_cluster.cluster import Cluster
-from balsa_cluster.errors import BalsaError
 from balsa_cluster.objects import Namespace
 from balsa_cluster.own_data import OwnData
 
 FIXTURE = "balsa_cluster"
 OWNER = "balsa_owner"  # what xdist's workers are told: the process that a shared cluster belongs to
-MAX_ARTIFACTS = 10  # if more tests fail, they probably fail for the same reason
 NAME_LENGTH = 40
-KEPT = """\
-The cluster's logs, events, objects and journal are in {place}. To see what happened:
-  BALSA_HOME={place} balsa why KIND/NAME -n NAMESPACE
-  BALSA_HOME={place} balsa logs -A
-  BALSA_HOME={place} balsa history -A --no-status
-  BALSA_HOME={place} balsa at -0s kubectl get all -A"""
 _numbers = itertools.count(1)
 
 
@@ -52,13 +42,8 @@ def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
             yield cluster
         return
     start = _shared(config, paths) if config.getoption("--balsa-shared") else _private_cluster(config, paths)
-    artifacts = config.getoption("--balsa-artifacts") or config.getini("balsa_artifacts")
-    with start as cluster:
-        keeper = _Tests(
-            cluster,
-            _restores_between_tests(config),
-            Path(artifacts) if artifacts else paths.mktemp("balsa-failures"),
-        )
+    with start as cluster, pytest_artifacts.saving(config, paths, FIXTURE, cluster):
+        keeper = _Tests(cluster, _restores_between_tests(config))
         config.pluginmanager.register(keeper, "balsa-tests")
         try:
             yield cluster
@@ -70,9 +55,13 @@ def _restores_between_tests(config: pytest.Config) -> bool:
     return not (config.getoption("--balsa-shared") or config.getoption("--balsa-no-restore"))
 
 
-def _cluster_from_options(config: pytest.Config, home: Path) -> Cluster:
+def flags_of_up(config: pytest.Config) -> list[str]:
     flags = config.getoption("--balsa-up")
-    words = shlex.split(config.getini("balsa_up") if flags is None else flags)
+    return shlex.split(config.getini("balsa_up") if flags is None else flags)
+
+
+def _cluster_from_options(config: pytest.Config, home: Path) -> Cluster:
+    words = flags_of_up(config)
     if config.getoption("--balsa-strict") or config.getini("balsa_strict"):
         words.append("--strict=on")
     version = config.getoption("--balsa-api-version") or config.getini("balsa_api_version")
@@ -134,12 +123,10 @@ def namespace(config: pytest.Config, cluster: Cluster, test: str) -> Iterator[Na
 class _Tests:
     """A pytest plugin that sets up and cleans up each test. It is registered for as long as the cluster exists."""
 
-    def __init__(self, cluster: Cluster, restores: bool, artifacts: Path) -> None:
+    def __init__(self, cluster: Cluster, restores: bool) -> None:
         self._cluster = cluster
         self._own_data = OwnData(cluster, has_kubernetes=True)
         self._restores = restores
-        self._artifacts = artifacts
-        self._failures = 0
         self._begun: pytest.Item | None = None
 
     @pytest.hookimpl(tryfirst=True)
@@ -153,26 +140,8 @@ class _Tests:
             yield
             return
         self._begin(item)
-        with ExitStack() as faults:
-            for marker in item.iter_markers("balsa_fault"):
-                faults.enter_context(_inject_marked_fault(self._cluster, *marker.args, **marker.kwargs))
+        with pytest_markers.injected(item, FIXTURE, self._cluster):
             yield
-
-    @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item, call: Any) -> Iterator[None]:
-        outcome: Any = yield
-        report = outcome.get_result()
-        if (
-            report.failed
-            and report.when != "teardown"
-            and _uses_cluster(item)
-            and self._failures < MAX_ARTIFACTS
-        ):
-            self._failures += 1
-            name = re.sub(r"[^\w.-]+", "-", item.name)[:NAME_LENGTH]
-            place = self._artifacts / f"{name}-{zlib.crc32(item.nodeid.encode()):08x}"
-            self._cluster.export(place)
-            report.sections.append(("Balsa", KEPT.format(place=shlex.quote(str(place)))))
 
     def _begin(self, item: pytest.Item) -> None:
         """Take a snapshot before any of the test's own set-up, if the cluster is to be restored after each test."""
@@ -194,45 +163,3 @@ class _Tests:
 
 def _uses_cluster(item: pytest.Item) -> bool:
     return FIXTURE in getattr(item, "fixturenames", ())
-
-
-def _inject_marked_fault(
-    cluster: Cluster, action: str, target: str, leader: bool = False, every_s: float = 0, **options: object
-) -> AbstractContextManager[object]:
-    def kill_pods() -> None:
-        with cluster.fault(action, target, **options):
-            pass
-
-    if action == "kill" and not options:
-        return _repeated(lambda: cluster.kill(target, leader=leader), every_s)
-    if action == "pause" and not options:
-        return cluster.paused(target, leader=leader)
-    if action == "pod-kill":
-        return _repeated(kill_pods, every_s)
-    if every_s:
-        raise pytest.UsageError("balsa_fault takes every_s only for pod-kill, and for kill without options")
-    return cluster.fault(action, target, **({"leader": True} if leader else {}), **options)
-
-
-@contextmanager
-def _repeated(kill: Callable[[], None], every_s: float) -> Iterator[None]:
-    """Call `kill` once, and then every `every_s` seconds while the block runs, unless `every_s` is 0."""
-    kill()
-    ended = threading.Event()
-
-    def again() -> None:
-        while not ended.wait(every_s):
-            try:
-                kill()
-            except BalsaError:  # the process to kill is still restarting
-                continue
-
-    thread = threading.Thread(target=again, name="balsa fault", daemon=True)
-    if every_s:
-        thread.start()
-    try:
-        yield
-    finally:
-        ended.set()
-        if every_s:
-            thread.join()

@@ -6,19 +6,20 @@ the cluster.
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from balsa_cluster import ambient
+from balsa_cluster import ambient, pytest_artifacts, pytest_markers
 from balsa_cluster.cluster import Cluster
 from balsa_cluster.own_data import OwnData
+from balsa_cluster.pytest_session import flags_of_up
 from balsa_cluster.store import BlockingStore, connect
 
 _PREFIX = "ETCDCTL_"
@@ -27,16 +28,36 @@ _RESTARTING = "down"  # This is the state of a killed member that comes back by 
 
 
 @contextmanager
-def running(home: Path) -> Iterator[Cluster]:
+def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Run a store-only cluster while the block runs. Environment variables stay as they are, since they may point
     to the cluster of the `balsa_cluster` fixture.
     """
-    cluster = Cluster("--store-only", home=home)
+    cluster = Cluster("--store-only", *_flags_of_store(flags_of_up(config)), home=paths.mktemp("balsa-store"))
     try:
         cluster.start()
-        yield cluster
+        with pytest_artifacts.saving(config, paths, _FIXTURE, cluster):
+            yield cluster
     finally:
         cluster.stop()
+
+
+def _flags_of_store(words: list[str]) -> list[str]:
+    """Return those flags of `--balsa-up` that concern a store. The others are meant for `balsa_cluster`, unless
+    they describe a store-only cluster themselves."""
+    parser = argparse.ArgumentParser(
+        prog="--balsa-up", add_help=False, allow_abbrev=False, exit_on_error=False
+    )
+    parser.add_argument("--store-only", nargs="?", const="on")
+    parser.add_argument("--stores")
+    parser.add_argument("--auto-compaction-retention")
+    parser.add_argument("--plain-http", nargs="?", const="on")
+    parser.add_argument("--flag", action="append", default=[])
+    given = vars(parser.parse_known_args(words)[0])
+    if given.pop("store_only") == "on":
+        return words
+    of_members = [f"--flag={flag}" for flag in given.pop("flag") if flag.startswith("store=")]
+    settings = [f"--{name.replace('_', '-')}={value}" for name, value in given.items() if value is not None]
+    return [*settings, *of_members]
 
 
 @contextmanager
@@ -109,10 +130,12 @@ class _Tests:
             self.point_variables(fixtures)
             block.callback(self.point_variables, ())
 
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> None:
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Iterator[None]:
         if _FIXTURE in getattr(item, "fixturenames", ()):
             self._begin(item)
+        with pytest_markers.injected(item, _FIXTURE, self._cluster):
+            yield
 
     def _begin(self, item: pytest.Item) -> None:
         """Record the store's data before any of the test's own set-up. A test that uses only `balsa_store_cluster`

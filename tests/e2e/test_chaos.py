@@ -20,7 +20,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from balsa_cluster import Cluster, pytest_session
+from balsa_cluster import Cluster, pytest_markers
 from balsa_launcher import client, control
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.home import Home
@@ -151,7 +151,7 @@ def test_a_partition_cuts_off_the_pods_of_a_node(site: Site, direction: str) -> 
 
 
 def test_a_marker_slows_the_packets_of_pods_and_loses_nothing(site: Site) -> None:
-    with pytest_session._inject_marked_fault(site.cluster, "slow-network", "node-2", delay="200ms"):
+    with pytest_markers._inject_marked_fault(site.cluster, "slow-network", "node-2", delay="200ms"):
         assert site.process("node-2")["faults"] == ["slow-network (200 ms)"]
         assert seconds_for(site.pod_says) >= 0.4  # to connect, and to ask
         assert site.pod_says("large") == bytes(300_000)

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_cluster import Cluster, api, pytest_session
+from balsa_cluster import Cluster, api, pytest_session, pytest_store
 from balsa_cluster.balsa import Balsa
 from balsa_cluster.errors import BalsaError, CommandFailed
 from balsa_cluster.states import States
@@ -189,9 +189,10 @@ def inner(machine, monkeypatch, capsys):
             "--tb=no",
             "-s",
         ]
-        pytest.main(
+        status = pytest.main(
             [*options, "--basetemp=t", "--balsa-small", *flags, "test_inner.py"], [reports := Reports()]
         )
+        assert status in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
         return reports
 
     def put(resource, name, *given, **fields):
@@ -203,7 +204,7 @@ def inner(machine, monkeypatch, capsys):
     real_put, seen.machine = machine.put, machine
     monkeypatch.setattr(machine, "put", put)
     monkeypatch.setattr("balsa_cluster.objects.Namespace.wait", lambda *_, **__: None)
-    monkeypatch.setitem(sys.modules, "tests.kit.test_cluster", SimpleNamespace(seen=seen))
+    monkeypatch.setitem(sys.modules, "tests.kit.test_cluster", SimpleNamespace(seen=seen, states=states))
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setenv("PYTEST_XDIST_WORKER", "gw7")
@@ -285,6 +286,50 @@ def test_the_store_is_whole_and_restored_after_each_test(machine, inner, monkeyp
     assert inner() == {}
     assert machine.asked == ["store-1 store-2 store-3", ["running"] * 3]
     assert not machine.home.is_running()
+
+
+MARKED_STORE = """
+import pytest
+from tests.kit.test_cluster import seen, states
+
+@pytest.mark.balsa_fault("pause", "store-2")
+def test_fails(balsa_store_cluster):
+    seen.machine.asked.append(states(seen.machine))
+    seen.machine.asked.append(len(set(balsa_store_cluster.store_endpoints)))
+    assert False
+
+@pytest.mark.balsa_fault("pause", "store-2")
+def test_without_a_fixture():
+    pass
+"""
+
+
+@pytest.mark.costly
+def test_the_marker_and_the_options_apply_to_the_store_fixtures(machine, inner, monkeypatch):
+    monkeypatch.setattr("balsa_cluster.own_data.OwnData._run", lambda *_: False)
+    (machine.directory / "test_inner.py").write_text(MARKED_STORE)
+    failures = inner(
+        "--balsa-up=--nodes 1 --stores 5 --flag apiserver=--event-ttl=2h", "--balsa-artifacts=failed"
+    )
+    assert machine.asked == [["running", "paused", "running", "running", "running"], 5]
+    assert list(failures) == ["test_fails", "test_without_a_fixture"]
+    assert "failed/test_fails-" in failures["test_fails"]
+    assert len(names_in(machine.directory / "failed")) == 1
+
+
+@pytest.mark.parametrize(
+    ("given", "kept"),
+    [
+        ("--nodes 1 --port=6443 --flag apiserver=--v=2", ""),
+        (
+            "--stores=1 --nodes 1 --flag=store=--quota-backend-bytes=9 --plain-http",
+            "--stores=1 --plain-http=on --flag=store=--quota-backend-bytes=9",
+        ),
+        ("--store-only --port 2379", "--store-only --port 2379"),
+    ],
+)
+def test_the_store_fixtures_take_the_settings_of_a_store(given, kept):
+    assert pytest_store._flags_of_store(given.split()) == kept.split()
 
 
 WITHOUT_A_MAJORITY = """

@@ -18,7 +18,7 @@ FACE = {
     "Cluster": {
         "apply", "balsa", "close", "delete", "environment", "export", "fault", "get", "kill", "kubeconfig",
         "kubectl", "list", "load_image", "logs", "namespace", "pause", "paused", "restore", "resume", "snapshot",
-        "skip_time", "start", "stop", "wait", "why",
+        "skip_time", "start", "stop", "store_endpoints", "wait", "why",
     },
     "Namespace": {"apply", "delete", "get", "kubeconfig", "kubectl", "list", "logs", "wait", "why"},
 }  # fmt: skip

@@ -175,6 +175,9 @@ class BlockingStore:
     ) -> TxnResult:
         return self._loop.run(self._store.txn(when, then, otherwise))
 
+    def compact(self, revision: int) -> None:
+        self._loop.run(self._store.compact(revision))
+
     @contextmanager
     def watch(
         self, key: str, *, prefix: bool = False, after: int | None = None, end: str | None = None

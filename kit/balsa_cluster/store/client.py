@@ -118,6 +118,11 @@ class Store:
             answer = await client.txn(compares, success, failure)
         return TxnResult(answer.succeeded, answer.revision, [*map(_entry, lock_queue.keys_read(answer))])
 
+    async def compact(self, revision: int) -> None:
+        """Discard the history before a revision, for all clients. Raises Compacted if that was done already."""
+        with self._link.call() as client:
+            await client.compact(_int64(revision, "revision"))
+
     @asynccontextmanager
     async def watch(
         self, key: str, *, prefix: bool = False, after: int | None = None, end: str | None = None

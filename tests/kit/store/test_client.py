@@ -104,12 +104,13 @@ async def test_each_put_is_applied_once_and_watched_once_while_leaders_die(clust
 
 
 @pytest.mark.slow
-async def test_a_watch_begins_after_a_revision_unless_that_is_compacted(cluster, store):
+async def test_a_watch_begins_after_a_revision_unless_that_is_compacted(store):
     revisions = [await store.put("a", str(number)) for number in range(3)]
     async with store.watch("a", after=revisions[0]) as changes:
         assert (await anext(changes)).revision == revisions[1]
-    async with cluster.client() as administrator:
-        await administrator.compact(revisions[2])
+    await store.compact(revisions[2])
+    with pytest.raises(Compacted):
+        await store.compact(revisions[1])
     with pytest.raises(Compacted):
         async with store.watch("a", after=revisions[0]) as changes:
             await anext(changes)
