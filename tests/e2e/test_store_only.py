@@ -29,6 +29,27 @@ def test_chaos_checks_the_history_of_a_store_that_was_emptied(balsa_store, balsa
     assert [(each["name"], each["tries"] > 0) for each in outcome["checks"]] == [("the store", True)]
 
 
+def test_a_test_that_fails_by_itself_is_not_blamed_on_the_fault(balsa_store_cluster, tmp_path):
+    every_other_time = f"sleep 0.2; rm {tmp_path}/passed || {{ touch {tmp_path}/passed; false; }}"
+    (tmp_path / "passed").touch()
+    flags = ["--rounds=1", "--rest=0s", "--store-clients=0", "--tolerate=0s", f"--report={tmp_path}/r.html"]
+    flags += ["--fault=slow-disk store for=2s", "--", "sh", "-c", every_other_time]
+    status, output, _ = balsa_store_cluster._balsa.run("chaos", *flags)
+    assert "also fails while no fault is injected" in output
+    assert status == 3
+
+
+def test_a_paused_follower_is_said_to_stall_its_clients(balsa_store_cluster):
+    status = json.loads(balsa_store_cluster.balsa("status", "--output=json"))
+    follower = next(each["name"] for each in status["processes"] if not each["leader"])
+    try:
+        said = balsa_store_cluster.balsa("pause", follower, "--wait")
+    finally:
+        balsa_store_cluster.balsa("resume", follower)
+    assert "  the store went on answering" not in said
+    assert f"requests that clients send to {follower} hang" in said
+
+
 def test_ps_shows_which_process_is_which(balsa_store_cluster):
     status = json.loads(balsa_store_cluster.balsa("status", "--output=json"))
     pids = {"supervisor": status["supervisor_pid"], "standby": status["standby_pid"]}

@@ -71,6 +71,33 @@ async def test_an_invariant_that_cannot_connect_is_not_false(tmp_path: Path) -> 
         assert await probe() == "ZeroDivisionError: division by zero"
 
 
+RAISING = """
+import pathlib, types
+from balsa_cluster.store import *
+
+class RpcError(Exception):
+    def code(self):
+        return types.SimpleNamespace(name=self.args[0])
+
+def check():
+    raise eval(pathlib.Path(__file__).with_name("now").read_text())
+"""
+
+
+@pytest.mark.slow
+async def test_an_invariant_is_not_false_while_the_store_is_unavailable(tmp_path: Path) -> None:
+    (tmp_path / "own.py").write_text(RAISING)
+    check = checks.parse_invariant(f"{tmp_path}/own.py:check")
+    async with probes.opened(check, Home(tmp_path), None) as probe:
+        for error in ("Unavailable()", "OutcomeUnknown()", "LeaseLost()", "RpcError('DEADLINE_EXCEEDED')"):
+            (tmp_path / "now").write_text(error)
+            with pytest.raises(ConnectionError):
+                await probe()
+        for error in ("Denied()", "StoreError()", "RpcError('NOT_FOUND')"):
+            (tmp_path / "now").write_text(error)
+            assert (await probe()).startswith(error.partition("(")[0])
+
+
 @pytest.mark.slow
 async def test_a_function_may_fail_crash_and_hang(tmp_path: Path) -> None:
     (tmp_path / "node.py").write_text(FUNCTIONS)

@@ -207,6 +207,31 @@ def test_an_invariant_without_an_answer_is_not_false(cluster):
     assert "Everything held. " in run(cluster, flags)
 
 
+@pytest.mark.slow
+def test_an_observation_reports_an_invariant_that_is_false(cluster):
+    observe = f"chaos --observe --store-clients 0 --minutes 0.1 {AVAILABLE.replace('check', 'invariant')}"
+    assert "  ✓ the invariant deploy/web Available held\n" in cluster.balsa(observe)
+    cluster.clock.after(2, lambda: available(cluster, "False"))
+    output = cluster.balsa(observe)
+    assert (
+        len(re.findall(r":\d\d  ✗ The invariant deploy/web Available was false: Available is False", output))
+        == 1
+    )
+    assert "held" not in output
+    assert output.endswith("exit 1\n")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("option", "status"), [("", 3), (" tolerate=1s", 1)])
+def test_an_observation_does_not_pass_an_invariant_without_an_answer(cluster, option, status):
+    refusal = {"GET /apis/apps/v1/namespaces/default/deployments/web": (403, {"kind": "Status", "code": 403})}
+    cluster.clock.after(2, lambda: cluster.answers.update(refusal))
+    flags = f"--store-clients 0 --minutes 0.1 --invariant 'deploy/web condition=Available{option}'"
+    output = cluster.balsa(f"chaos --observe {flags}")
+    assert "The invariant deploy/web Available had no answer" in output
+    assert output.endswith(f"exit {status}\n")
+
+
 def test_proxies_are_strict_unless_a_node_is_silenced(cluster, monkeypatch):
     monkeypatch.setattr(faults, "directory", cluster.home.faults)
     seen = []

@@ -14,7 +14,7 @@ the load             command_probe.py; http_get.py; for a Service, service_probe
 consistency          the check of the store and the API, which store_check.py and api_check.py run on a cluster
 outages              services.py probes the cluster's services, with work.py; owner.py names what a run creates
 --app                application/ tests a program that uses the store
---observe            observe.py; happenings.py reads kills and elections from the logs
+--observe            observe.py with invariants.py; happenings.py reads kills and elections from the logs
 kill --wait          aftermath.py
 kill --whole-node    lost_node.py follows the loss, and lost_pods.py gives each pod its fate (pure)
 the store's tests    linearizability.py searches for an order of the clients' operations

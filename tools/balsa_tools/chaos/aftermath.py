@@ -219,21 +219,27 @@ class Aftermath:
         elif struck.has_lost_leader:
             yield f"nobody has taken over {waited}" if struck.can_serve else "nobody can take over"
         if struck.monitor and struck.can_serve and struck.component in _PROBES:
-            yield self._cost(struck.monitor)
+            yield self._cost(struck.monitor, self._has_paused(struck))
         for name, after_s in sorted(struck.back_s.items()):
             what = (
                 "the supervisor's standby has taken over" if name == control.SUPERVISOR else f"{name} is back"
             )
             yield f"{what} after {after_s:.1f} s{_role(name, struck)}"
         yield from (f"{name} is not back {waited}" for name in self._awaited(struck))
+        if struck.can_serve and self._has_paused(struck):
+            # A paused process keeps its connections, so its clients see no error that makes them move.
+            yield f"requests that clients send to {' or '.join(struck.pids)} hang during the pause"
         if struck.monitor and struck.can_serve and struck.component in _WORKERS:
             refusal = struck.monitor.seen.refusal
             yield f"its outage was not measured: {refusal}" if refusal else self._cost(struck.monitor)
 
-    def _cost(self, watching: Monitor) -> str:
+    def _has_paused(self, struck: _Struck) -> bool:
+        return not self._is_kill and struck.component in _PROBES
+
+    def _cost(self, watching: Monitor, of_others: bool = False) -> str:
         seen, onset_s = watching.seen, self._signalled + _ONSET_S
         outage = outages.longest(watching.outages(), self._began, math.inf, begun_by_s=onset_s)
-        text = f"{seen.service} went on answering"
+        text = f"{'the rest of ' if of_others else ''}{seen.service} went on answering"
         if seen.service in _WORKERS.values():
             text = f"{seen.service} paused for less than {work.NOTABLE_S:g} s"
         if outage.length_s >= _NOTABLE_S:

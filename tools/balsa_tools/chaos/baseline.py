@@ -30,9 +30,7 @@ class Control:
     async def before_faults(self) -> None:
         """Let the user's own command show whether it is flaky."""
         commands = [it for it in self._scene.outcome.checks if it.unit == RUN and not it.is_function]
-        await self._measure(
-            [it for it in commands if it.graceful_tolerate_s is not None], _LEAST_TRIES, _MAX_BEFORE_S
-        )
+        await self._measure(commands, _LEAST_TRIES, _MAX_BEFORE_S)
 
     async def doubt(self, round_: Round, failed: Sequence[tuple[Record, int, int]]) -> str:
         """Say why the failures of a round may not be its fault's, or return "". `failed` has each check that has

@@ -17,12 +17,13 @@ from balsa_launcher.client import ClusterClient
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.health import absences
 from balsa_launcher.health.monitor import Monitor
-from balsa_tools.chaos import api_check, elections, happenings, services
+from balsa_tools.chaos import api_check, elections, happenings, invariants, services
 from balsa_tools.chaos.consistency.kubernetes_rules import KubernetesRules
 from balsa_tools.chaos.happenings import DOWN, ENDED, SERVED, Happening, LogReader, Narrator
 from balsa_tools.chaos.outcome import Mark, Outcome
 from balsa_tools.chaos.planned import Plan
 from balsa_tools.chaos.store_check import StoreCheck
+from balsa_tools.chaos.words import BadPlan
 
 _POLL_S = 0.1
 _FULL_OPERATIONS = 5000  # about a minute's, so that a violation is told soon
@@ -73,11 +74,13 @@ class Observation:
             await task
         except asyncio.CancelledError:
             self._outcome.interrupted = True
+        except BadPlan:
+            raise
         except ClusterError as error:
             self._outcome.doubts.append(f"The observation could not continue: {error}.")
         if self._rules is not None:
             self._outcome.add_findings(self._rules.findings)
-        if not self._outcome.checked and not self._outcome.doubts:
+        if not (self._outcome.checked or self._outcome.checks or self._outcome.doubts):
             self._outcome.doubts.append("Nothing could be checked.")
         self._outcome.finish(self._elapsed_s())
         return self._outcome
@@ -87,6 +90,8 @@ class Observation:
         if away := absences.describe(absences.find(rows)):
             self._say(away)
         async with AsyncExitStack() as opened:
+            watching = invariants.watched(self._cluster, self._plan, self._outcome, self._elapsed_s)
+            watchers = await opened.enter_async_context(watching)
             if not self._cluster.spec.is_store_only:
                 checking = api_check.running(self._cluster, self._plan.seed, self._elapsed_s)
                 self._rules = await opened.enter_async_context(checking)
@@ -103,6 +108,7 @@ class Observation:
                 await asyncio.sleep(_POLL_S)
                 for task in filter(asyncio.Task.done, tasks):
                     task.result()
+                watchers.raise_crash()
                 self._tell(time.time())
                 self._announce_outages()
                 self._tell_violations()

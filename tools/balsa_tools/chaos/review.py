@@ -146,9 +146,12 @@ class Review:
     def unexplained(self, round_: Round, traffic: Traffic) -> list[tuple[Record, int, int]] | None:
         """Return None unless the round has failed. Else list the checks that alone have failed it, with their tries
         and failures, unless their requests had no pod to go to or met one that was starting or ending."""
-        if self._at is None or self._outcome.verdicts[self._at].result != FAILED:
-            return None
         names = [each.check for each in round_.felt if each.is_too_long]
+        if self._at is None:  # A round without a verdict is in doubt only if checks alone have failed it.
+            if not names or len(names) < len(self._violations_of(round_)):
+                return None
+        elif self._outcome.verdicts[self._at].result != FAILED:
+            return None
         if (
             len(names) < len(self._violations_of(round_))
             or traffic.found_no_pod
@@ -164,9 +167,13 @@ class Review:
 
     def withdraw(self, round_: Round, doubt: str) -> None:
         """Turn a failed round into one that proves nothing."""
-        assert self._at is not None
         outcome, prefix = self._outcome, f"In round {round_.number}, "
         outcome.violations[:] = [each for each in outcome.violations if not each.startswith(prefix)]
+        if self._at is None:
+            outcome.doubts.append(
+                f"Round {round_.number} had failures that may not be due to its fault: {doubt}."
+            )
+            return
         outcome.verdicts[self._at] = replace(
             outcome.verdicts[self._at], result=UNPROVEN, text=f"{doubt}.", seen=()
         )

@@ -198,7 +198,7 @@ class Rounds:
             self._say(f"{'':>10}{line}")
 
     def _gather_evidence(self, round_: Round, review: Review) -> None:
-        if review.has_verdict:
+        if review.has_verdict and self._client is not None:
             review.seen = Witness(self._cluster, review.namespace).since(self._outcome.began + round_.from_s)
 
     async def _resolve_targets(self, strike: Strike) -> Strike:

@@ -20,6 +20,7 @@ from balsa_launcher import control
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.cluster_spec import NetworkMode
 from balsa_launcher.errors import ClusterError
+from balsa_launcher.faults.kinds import KINDS
 from balsa_store.client import StoreError
 from balsa_tools.chaos import api_check, catalog, probes, services, steady, time_skip, verdicts
 from balsa_tools.chaos.calls import observer
@@ -121,9 +122,15 @@ class Run:
         await rounds.settle()
         await self._store.verify()
         results = {each.result for each in self._outcome.verdicts}
+        of_clients = any(KINDS[each.kind].of_clients for each in self._plan.entries)
+        judges_each_round = of_clients and len(self._outcome.verdicts) >= len(self._outcome.rounds)
         if not any(each.blows for each in self._outcome.rounds):
             self._outcome.doubts.append("No fault could be injected.")
-        elif results == {verdicts.UNPROVEN} and not self._outcome.doubts and self._target is not None:
+        elif (
+            results == {verdicts.UNPROVEN}
+            and not self._outcome.doubts
+            and (self._target or judges_each_round)
+        ):
             self._outcome.doubts.append("All faults were inconclusive.")
 
     async def _watch(self, opened: AsyncExitStack, watchers: Watchers) -> Client | None:

@@ -24,6 +24,8 @@ MAX_ANSWER_CHARS = 1000  # the parent cuts an answer to this, after it has maske
 MAX_SENT_CHARS = 1 << 18
 UNANSWERED = "unanswered: "
 _MAX_CAUSES = 16
+_UNANSWERED_BY_THE_STORE = ("Unavailable", "OutcomeUnknown", "LeaseLost")  # errors of balsa_cluster.store
+_UNANSWERED_BY_GRPC = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 
 
 def serve(subject: str) -> None:
@@ -52,10 +54,20 @@ def _is_outage(error: BaseException | None) -> bool:
     for _ in range(_MAX_CAUSES):
         if error is None or isinstance(error, AssertionError):
             break
-        if isinstance(error, OSError | http.client.HTTPException):
+        if isinstance(error, OSError | http.client.HTTPException) or _is_unanswered_call(error):
             return True
         error = error.__cause__ or error.__context__
     return False
+
+
+def _is_unanswered_call(error: BaseException) -> bool:
+    """Recognize the errors of Balsa's store client and of gRPC. This program imports neither, so it uses names."""
+    kinds = type(error).__mro__
+    if any(kind.__module__ == "balsa_cluster.store.errors" for kind in kinds):
+        return any(kind.__name__ in _UNANSWERED_BY_THE_STORE for kind in kinds)
+    code = getattr(error, "code", None)
+    is_of_grpc = any(kind.__name__ == "RpcError" for kind in kinds)
+    return is_of_grpc and callable(code) and getattr(code(), "name", "") in _UNANSWERED_BY_GRPC
 
 
 @cache

@@ -186,17 +186,22 @@ def _lead_checks_to_store(client: ClusterClient) -> None:
 
 
 def _observe(args: Namespace, given: Settings) -> int:
-    from balsa_tools.chaos.observe import Observation  # this imports the clients
+    from balsa_tools.chaos import invariants  # this imports the clients
+    from balsa_tools.chaos.observe import Observation
 
     for name in (*given.single, *given.repeated, *(["dry-run"] if args.dry_run else [])):
-        if name not in ("minutes", "seed", "store-clients"):
+        if name not in ("minutes", "seed", "store-clients", "invariants"):
             raise BadPlan(f"--observe injects nothing, so it takes no {name}")
     given.single.setdefault("minutes", str(plans.MAX_MINUTES))
     plan, client = plans.of(given), ClusterClient(*spec_file.existing())
+    if any(check.kind == PYTHON for check in plan.checks):
+        _lead_checks_to_store(client)
     results = Results(args, client, plan)
     outcome = asyncio.run(Observation(client, plan, results.say, results.history).run())
     return results.finish(
-        outcome, ["", *_checked_lines(outcome)], has_report=bool(args.report or outcome.violations)
+        outcome,
+        ["", *invariants.held_lines(outcome), *_checked_lines(outcome)],
+        has_report=bool(args.report or outcome.violations),
     )
 
 

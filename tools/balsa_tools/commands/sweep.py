@@ -188,7 +188,7 @@ def arguments(parser: ArgumentParser) -> None:
         help="write an HTML report; only overwrites files that Balsa wrote",
     )
     add("--junit", type=Path, metavar="FILE", help="write JUnit XML; only overwrites files that Balsa wrote")
-    up_command.settings_arguments(parser)
+    up_command.settings_arguments(parser, needs_api=True)
 
 
 def run(args: Namespace) -> int:

@@ -114,12 +114,15 @@ def arguments(parser: ArgumentParser) -> None:
     )
 
 
-def settings_arguments(parser: ArgumentParser) -> None:
+def settings_arguments(parser: ArgumentParser, needs_api: bool = False) -> None:
     """Add to a parser the flags for a cluster's settings, its cluster file, and extra flags of its
-    components."""
+    components. With `needs_api`, the settings of a store without Kubernetes are left out."""
     start.arguments(parser.add_argument_group("cluster files"))
     groups = {each: parser.add_argument_group(each) for each in Group}
-    for setting in settings.by_key().values():
+    for key, setting in settings.by_key().items():
+        if needs_api and setting.name in ("store-only", "plain-http"):
+            parser.set_defaults(**{key: None})
+            continue
         optional: dict[str, Any] = {"nargs": "?", "const": setting.bare} if setting.bare else {}
         groups[setting.group].add_argument(
             f"--{setting.name}",
