@@ -29,6 +29,7 @@ pytestmark = [
 ]
 
 MARKUP = "<img src=x onerror=alert(1)>"
+WEB = {"name": "web", "ns": "shop", "state": "2 of 2 ready", "tone": "ok", "of": 2, "ready": 2, "made": 0}
 
 
 async def show(
@@ -301,15 +302,89 @@ def click(page: Page, text: str, within: str = "body") -> None:
     )
 
 
+def confirm(page: Page, shown: str, button: str = "Apply") -> None:
+    assert shown in page.until("document.querySelector('dialog')?.innerText")
+    click(page, button, "dialog")
+    page.until("!document.querySelector('dialog')")
+
+
+async def test_the_editor_keeps_its_text_and_all_values_and_reports_a_conflict(tmp_path: Path) -> None:
+    api, board = OneObject(), a_board(1)
+    spec = {"id": 1234567890123456789, "a": "DEL \x7f\x85", "b": "x\u2028\ny\n", "c": "1e1_0", "replicas": 2}
+    api.change(spec=spec)
+    board.load("deployments", {"u": WEB})
+
+    def type_note(page: Page, note: str) -> None:
+        click(page, "Edit")
+        page.run("document.querySelector('textarea').setSelectionRange(1e6, 1e6)")
+        page.call("Input.insertText", text=f"\n  {note}: typed")
+
+    def use(page: Page) -> None:
+        page.run("location.hash = '#/cluster/deployments/shop/web/yaml'")
+        page.until("document.querySelector('.yaml')?.innerText.includes('1234567890123456789')")
+        type_note(page, "note")
+        click(page, "Events", ".tabs")
+        page.until("!document.querySelector('textarea')")
+        click(page, "YAML", ".tabs")
+        click(page, "Review")
+        confirm(page, "spec.note")
+        assert api.obj["spec"] == spec | {"note": "typed"}
+        type_note(page, "second")
+        api.change(spec=spec | {"replicas": 7})
+        click(page, "Review")
+        page.until("document.querySelector('.filled .problem').innerText.startsWith('conflict')")
+        assert "second: typed" in page.run("document.querySelector('textarea').value")
+
+    await show(tmp_path, board, use, api=api.application)
+
+
+async def test_the_panel_follows_the_replicas_and_survives_a_malformed_address(tmp_path: Path) -> None:
+    board = a_board(1)
+    board.load("deployments", {"u": WEB})
+
+    def use(page: Page) -> None:
+        page.run("location.hash = '#/cluster/deployments/shop/web/yaml'")
+        page.until("document.querySelector('.actions input')?.value === '2'")
+        loop.call_soon_threadsafe(board.put, "deployments", "u", WEB | {"of": 6})
+        page.until("document.querySelector('.actions input').value === '6'")
+        page.run("location.hash = '#/processes/%'")
+        page.until("document.title.startsWith('Processes')")
+
+    loop = asyncio.get_running_loop()
+    await show(tmp_path, board, use, api=OneObject().application)
+
+
+async def test_a_log_shows_the_latest_run_and_a_deleted_secret_has_no_buttons(tmp_path: Path) -> None:
+    board, now = a_board(1), {"run": 1, "is_deleted": False}
+
+    @web.middleware
+    async def changing(request: web.Request, handler: Callable) -> web.Response:
+        if request.path.endswith("/log"):
+            return web.Response(text=f"2026-01-01T00:00:00Z run {now['run']}\n")
+        if now["is_deleted"] and request.path.endswith("/secrets/db"):
+            raise web.HTTPNotFound
+        return await handler(request)
+
+    def use(page: Page) -> None:
+        page.run("location.hash = '#/cluster/pods/default/web-0/logs'")
+        page.until("document.body.innerText.includes('The log has ended')")
+        now["run"] = 2
+        loop.call_soon_threadsafe(board.put, "pods", "p0", board.rows["pods"]["p0"] | {"restarts": 1})
+        page.until("document.querySelector('.log').innerText.includes('run 2')")
+        page.run("location.hash = '#/resources/secrets/shop/db/yaml'")
+        page.until("!!document.querySelector('.yaml .key') && !document.querySelector('.actions').hidden")
+        now["is_deleted"] = True
+        page.until("document.querySelector('.actions').hidden")
+        assert "not there" in page.text()
+
+    loop, api = asyncio.get_running_loop(), an_api([])
+    api.middlewares.append(changing)
+    await show(tmp_path, board, use, api=api)
+
+
 async def test_an_object_is_scaled_edited_restarted_and_deleted_after_its_differences(tmp_path: Path) -> None:
     api, board = OneObject(), a_board(1)
-    row = {"name": "web", "ns": "shop", "state": "2 of 2 ready", "tone": "ok", "of": 2, "ready": 2, "made": 0}
-    board.load("deployments", {"u": row})
-
-    def confirm(page: Page, shown: str, button: str = "Apply") -> None:
-        assert shown in page.until("document.querySelector('dialog')?.innerText")
-        click(page, button, "dialog")
-        page.until("!document.querySelector('dialog')")
+    board.load("deployments", {"u": WEB})
 
     def use(page: Page) -> None:
         page.run("location.hash = '#/cluster/deployments/shop/web/yaml'")

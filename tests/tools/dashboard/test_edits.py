@@ -3,6 +3,7 @@
 import aiohttp
 import pytest
 
+from balsa_base.encodings import yaml_text
 from balsa_tools.dashboard.board import Board
 from balsa_tools.dashboard.server import KEY_HEADER
 from tests.tools.dashboard import crowd
@@ -46,6 +47,49 @@ async def test_a_change_is_shown_then_written_once_and_can_be_undone(api, post):
     assert api.obj["spec"] == {"replicas": 2}
 
 
+async def written(post, asked):
+    proposal = await post("edits", asked)
+    return await post(f"edits/{proposal['id']}")
+
+
+def labelled(obj):
+    """Return the editor's request that adds a label to this version of the object."""
+    edited = obj | {"metadata": obj["metadata"] | {"labels": {"a": "b"}}}
+    return {**PLACE, "verb": "edit", "opened": yaml_text.dump(obj), "yaml": yaml_text.dump(edited)}
+
+
+async def test_an_edit_of_an_outdated_version_is_a_conflict(api, post):
+    asked = labelled(api.obj)
+    api.change(spec={"replicas": 7})
+    assert (await post("edits", asked)).startswith("409 conflict: somebody else has changed spec.replicas")
+
+
+async def test_an_edit_keeps_a_newer_status(api, post):
+    api.change(status={"phase": "opened"})
+    asked = labelled(api.obj)
+    api.change(status={"phase": "reviewed"})
+    proposal = await post("edits", asked)
+    assert [each[0] for each in proposal["differences"]] == ["metadata.labels"]
+    api.change(status={"phase": "applied"})
+    await post(f"edits/{proposal['id']}")
+    assert api.obj["status"] == {"phase": "applied"}
+
+
+async def test_an_undo_keeps_the_changes_of_others(api, post):
+    done = await written(post, SCALE)
+    api.change(spec={"replicas": 5, "paused": True})
+    await written(post, {"verb": "undo", "id": done["undo"]})
+    assert api.obj["spec"] == {"replicas": 2, "paused": True}
+
+
+@pytest.mark.parametrize("asked", [SCALE, {**PLACE, "verb": "delete"}])
+async def test_an_undo_leaves_a_new_object_of_the_same_name_alone(api, post, asked):
+    done = await written(post, asked)
+    api.obj = OneObject().obj
+    api.obj["metadata"]["uid"] = "another"
+    assert (await post("edits", {"verb": "undo", "id": done["undo"]})).startswith("409 this cannot be undone")
+
+
 async def test_a_deletion_is_undone(api, post):
     proposal = await post("edits", {**PLACE, "verb": "delete"})
     assert (proposal["effect"], bool(api.obj)) == ("delete", True)
@@ -81,7 +125,7 @@ async def test_a_new_status_is_no_conflict(api, post):
 async def test_a_large_edit_passes_and_a_secrets_values_are_not_in_its_differences(api, post):
     api.change(apiVersion="v1", kind="Secret")
     text = HEAD.replace("apps/", "").replace("Deployment", "Secret") + f"spec: {{replicas: {'x' * 100_000}}}"
-    proposal = await post("edits", {**PLACE, "verb": "edit", "yaml": text})
+    proposal = await post("edits", {**PLACE, "verb": "edit", "opened": yaml_text.dump(api.obj), "yaml": text})
     assert proposal["differences"] == [["spec.replicas", "***", "***"]]
 
 

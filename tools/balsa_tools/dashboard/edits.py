@@ -1,7 +1,8 @@
-"""Changes to objects from the page, with the user's own credentials: scale, restart, edit, delete and undo.
+"""Changes to objects from the page, with the user's own credentials: scale, restart, roll back, edit, delete and undo.
 
 Each has two steps. `propose` tries it as a dry run and returns the differences; `carry_out` writes just that,
-unless somebody has changed more than the object's status meanwhile. An undo is a change like any other.
+unless somebody has changed more than the object's status meanwhile. An undo is a change like any other, and sets
+back only the fields that its edit has changed.
 """
 
 from __future__ import annotations
@@ -19,11 +20,12 @@ from balsa_base.encodings import yaml_text
 from balsa_control_plane.api import meta
 from balsa_control_plane.api.errors import StatusError
 from balsa_control_plane.api.meta import Object
+from balsa_control_plane.client import gvr
 from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.gvr import GVR
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.lifecycle import builds
-from balsa_tools.dashboard import past
+from balsa_tools.dashboard import past, undo
 from balsa_tools.past import revert
 
 T = TypeVar("T")
@@ -33,6 +35,11 @@ _MAX_ATTEMPTS = 5  # a write is retried this often while a controller changes th
 _MAX_DIFFERENCES = 200
 _MANAGER = "balsa-dashboard"
 _ROOT = re.compile(r"api/v1|apis/(?P<group>[a-z0-9][a-z0-9.-]*)/(?P<version>[a-z0-9]+)")
+_REVISIONS = {
+    "Deployment": gvr.REPLICA_SETS,
+    "StatefulSet": gvr.CONTROLLER_REVISIONS,
+    "DaemonSet": gvr.CONTROLLER_REVISIONS,
+}
 _LOST = {
     "Namespace": "All objects in it are deleted too. `balsa revert` brings them back, but not the data of volumes.",
     "CustomResourceDefinition": "All objects of this kind are deleted too.",
@@ -61,26 +68,32 @@ class _Proposal:
     wanted: Object | None
 
 
+@dataclass(frozen=True, slots=True)
+class _Done:
+    """An edit that was written. `after` is None if it deleted the object."""
+
+    place: _Place
+    before: Object
+    after: Object | None
+
+
 class Edits:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._proposals: dict[str, _Proposal] = {}
-        self._undos: dict[str, tuple[_Place, Object]] = {}
+        self._undos: dict[str, _Done] = {}
 
     async def propose(self, asked: Mapping[str, Any]) -> Object:
         """Dry-run an edit from the dashboard, and return its effect, its differences and the ID by which to carry
         it out. Raises BadEdit, ClusterError, and the client's errors.
         """
-        is_undo = asked.get("verb") == "undo"
-        place, earlier = (
-            _look_up_change(self._undos, str(asked.get("id"))) if is_undo else (_place(asked), None)
-        )
+        done = _look_up_change(self._undos, str(asked.get("id"))) if asked.get("verb") == "undo" else None
+        place = done.place if done else _place(asked)
         seen = await self._fetch_object(place)
-        if seen is None and not is_undo:
-            raise ClusterError("the object is not there any more")
         if seen is not None and meta.is_deleting(seen):
             raise ClusterError("the object is being deleted; wait until it is gone")
-        proposal = _Proposal(place, seen, _desired_object(asked, seen) if seen and not is_undo else earlier)
+        wanted = _undone(done, seen) if done else await self._desired_object(asked, place, seen)
+        proposal = _Proposal(place, seen, wanted)
         before, after = await self._write(proposal, dry_run=True)
         differences = revert.changes(before, after) if before and after else []
         return {
@@ -99,7 +112,28 @@ class Edits:
         before, after = await self._write(proposal, dry_run=False)
         if before is None or (after is None and (before["kind"] in _LOST or meta.controller_of(before))):
             return {"undo": None}
-        return {"undo": _store_under_new_id(self._undos, (proposal.place, before))}
+        return {"undo": _store_under_new_id(self._undos, _Done(proposal.place, before, after))}
+
+    async def _desired_object(
+        self, asked: Mapping[str, Any], place: _Place, seen: Object | None
+    ) -> Object | None:
+        if seen is None:
+            raise ClusterError("the object is not there any more")
+        match asked.get("verb"):
+            case "delete":
+                return None
+            case "scale" if type(asked.get("replicas")) is int and 0 <= asked["replicas"] < 2**31:
+                return _merge_patch(seen, {"spec": {"replicas": asked["replicas"]}})
+            case "restart":
+                return _merge_patch(seen, builds.restart_patch())
+            case "rollback" if place.resource.group == "apps" and seen["kind"] in _REVISIONS:
+                revisions = await self._client.list(_REVISIONS[seen["kind"]], place.namespace)
+                return undo.rolled_back(seen, revisions.items)
+            case "edit":
+                return _edited(str(asked.get("opened")), str(asked.get("yaml")), seen)
+        raise BadEdit(
+            "expected scale with a whole number of replicas, restart, rollback, edit, delete or undo"
+        )
 
     async def _fetch_object(self, place: _Place) -> Object | None:
         return await self._client.find(place.resource, place.name, place.namespace)
@@ -109,8 +143,11 @@ class Edits:
         conflict is retried if only the status has changed, and otherwise raises ClusterError."""
         present = proposal.seen
         for _ in range(_MAX_ATTEMPTS):
+            wanted = proposal.wanted
+            if wanted and proposal.seen and present:
+                wanted = _with_newer_status(wanted, proposal.seen, present)
             try:
-                return present, await self._write_object(proposal.place, present, proposal.wanted, dry_run)
+                return present, await self._write_object(proposal.place, present, wanted, dry_run)
             except StatusError as error:
                 if error.code != 409 or present is None:
                     raise
@@ -159,17 +196,35 @@ def _place(asked: Mapping[str, Any]) -> _Place:
     )
 
 
-def _desired_object(asked: Mapping[str, Any], seen: Object) -> Object | None:
-    match asked.get("verb"):
-        case "delete":
-            return None
-        case "scale" if type(asked.get("replicas")) is int and 0 <= asked["replicas"] < 2**31:
-            return _merge_patch(seen, {"spec": {"replicas": asked["replicas"]}})
-        case "restart":
-            return _merge_patch(seen, builds.restart_patch())
-        case "edit":
-            return _parse_edited_yaml(str(asked.get("yaml")), seen)
-    raise BadEdit("expected scale with a whole number of replicas, restart, edit, delete or undo")
+def _undone(done: _Done, present: Object | None) -> Object:
+    if done.after is None:
+        if present is not None:
+            raise ClusterError("this cannot be undone, since somebody has created the object again")
+        return done.before
+    if present is None or meta.uid_of(present) != meta.uid_of(done.after):
+        raise ClusterError("this cannot be undone, since the object has been deleted")
+    return undo.undone(done.before, done.after, present)
+
+
+def _edited(opened_text: str, text: str, present: Object) -> Object:
+    """Return the object that the editor's text describes. Raises BadEdit, and ClusterError if the object is no
+    longer the one that the editor has opened."""
+    edited = _parse_edited_yaml(text, present)
+    opened = _parse_edited_yaml(opened_text, present)
+    if not revert.is_same(opened, present):
+        paths = [each.path for each in revert.changes(opened, present, with_status=False)]
+        raise ClusterError(
+            f"conflict: somebody else has changed {', '.join(paths[:3]) or 'the object'} since you opened the "
+            "editor. Copy your changes, click Discard, and edit the new version."
+        )
+    return _with_newer_status(edited, opened, present)
+
+
+def _with_newer_status(wanted: Object, older: Object, newer: Object) -> Object:
+    """Take over a status that the user has not edited. A kind without a status subresource would lose it."""
+    if "status" not in newer or wanted.get("status") != older.get("status"):
+        return wanted
+    return wanted | {"status": newer["status"]}
 
 
 def _merge_patch(obj: Object, patch: Object) -> Object:
@@ -191,6 +246,10 @@ def _parse_edited_yaml(text: str, seen: Object) -> Object:
         raise BadEdit("apiVersion, kind, name and namespace have to stay as they are")
     if "spec" in seen and not isinstance(edited.get("spec"), dict):
         raise BadEdit("spec has to be a mapping")
+    try:
+        orjson.dumps(edited)
+    except orjson.JSONEncodeError as error:
+        raise BadEdit(f"this cannot be stored: {error}") from error
     return dict(edited)
 
 

@@ -119,6 +119,20 @@ def _workload_row(obj: Object) -> Row:
     return _ready_count_row(status.get("readyReplicas", 0), spec.get("replicas", 1))
 
 
+def _rolling_workload_row(obj: Object) -> Row:
+    """Describe a workload that has rollouts. Its old pods may all be ready while the new ones fail."""
+    shown, status = _workload_row(obj), obj.get("status") or {}
+    updated = status.get("updatedReplicas", status.get("updatedNumberScheduled", 0))
+    old = status.get("replicas", status.get("currentNumberScheduled", 0)) - updated
+    if (meta.condition(obj, "Progressing") or {}).get("reason") == "ProgressDeadlineExceeded":
+        return shown | {"state": f"rollout has stalled, {shown['state']}", "tone": "bad"}
+    strategy = meta.nested(obj, "spec", "updateStrategy", default={})
+    keeps_old_pods = strategy.get("type") == "OnDelete" or meta.nested(strategy, "rollingUpdate", "partition")
+    if old > 0 and shown["of"] and not keeps_old_pods:
+        return shown | {"state": f"rolling out, {updated} of {shown['of']} updated", "tone": "busy"}
+    return shown
+
+
 def _ready_count_row(ready: int, of: int) -> Row:
     return {
         "state": f"{ready} of {of} ready" if of else "scaled to 0",
@@ -203,10 +217,10 @@ def _event_row(obj: Object) -> Row:
 KINDS: dict[str, Kind] = {  # in the order of loading
     "nodes": Kind(gvr.NODES, _node_row),
     "pods": Kind(gvr.PODS, _pod_row),
-    "deployments": Kind(gvr.DEPLOYMENTS, _workload_row),
+    "deployments": Kind(gvr.DEPLOYMENTS, _rolling_workload_row),
     "replicasets": Kind(gvr.REPLICA_SETS, _workload_row),
-    "statefulsets": Kind(gvr.STATEFUL_SETS, _workload_row),
-    "daemonsets": Kind(gvr.DAEMON_SETS, _workload_row),
+    "statefulsets": Kind(gvr.STATEFUL_SETS, _rolling_workload_row),
+    "daemonsets": Kind(gvr.DAEMON_SETS, _rolling_workload_row),
     "jobs": Kind(gvr.JOBS, _job_row),
     "cronjobs": Kind(gvr.CRON_JOBS, _cron_job_row),
     "services": Kind(gvr.SERVICES, _service_row),

@@ -55,8 +55,16 @@ const who = element("span.who");
 const main = element("main", { id: "main", tabindex: "-1" });
 const panel = new Panel({ world, go, close: () => go() });
 
+function decoded(part) {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part; // It has a % that begins no escape.
+  }
+}
+
 function parse() {
-  const [, given, kind, ns, object, tab] = location.hash.split("/").map(decodeURIComponent);
+  const [, given, kind, ns, object, tab] = location.hash.split("/").map(decoded);
   const name = RENAMED.get(given) ?? given;
   return { name: Object.hasOwn(VIEWS, name) ? name : "overview", kind: kind || undefined, target: object ? { kind, ns: ns === "-" ? "" : ns, name: object, tab } : null };
 }
@@ -170,6 +178,7 @@ async function start() {
     if (document.hidden) return;
     tellNews();
     view.tick?.();
+    panel.tick();
   }, TICK_MS);
 }
 

@@ -38,7 +38,7 @@ export function tableOf({ columnDefinitions = [], rows: items = [] }) {
   return { rows, columns: columns.map((each) => ({ title: each.title, at: each.at, chars: Math.min(Math.max(chars(each), MIN_COLUMN_CHARS), MAX_COLUMN_CHARS) })) };
 }
 
-const cellText = (cell) => (cell === null ? "" : typeof cell === "object" ? JSON.stringify(cell) : String(cell));
+const cellText = (cell) => (cell === null ? "" : typeof cell === "object" ? JSON.stringify(cell, (_, each) => (typeof each === "bigint" ? String(each) : each)) : String(cell));
 
 const TONES = [
   [/^(Running|Ready|Active|Bound|Available|Approved.*)$/, "ok"],

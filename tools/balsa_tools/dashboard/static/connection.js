@@ -1,5 +1,7 @@
 // To the server: the login, the feed that keeps the world up to date, and single questions.
 
+import { parseJson } from "./json.js";
+
 const KEY = "balsa-dashboard-key";
 const FIRST_DELAY_MS = 250;
 const MAX_DELAY_MS = 5000;
@@ -40,7 +42,9 @@ export async function ask(path, options = {}) {
   throw new Refused(answer.status, message || answer.statusText);
 }
 
-export const askJson = async (path, options) => (await ask(path, options)).json();
+export const askJson = async (path, options) => parseJson(await (await ask(path, options)).text());
+
+export const post = (path, body) => askJson(path, { method: "POST", body: JSON.stringify(body ?? {}) });
 
 export function openSocket(path, first) {
   const socket = new WebSocket(new URL(path, location.href).href.replace(/^http/, "ws"));

@@ -1,12 +1,11 @@
 // Changes to an object: each is shown as its differences before it is written, and can be undone afterwards.
 
-import { askJson } from "./connection.js";
+import { post } from "./connection.js";
 import { announce, element, setText } from "./dom.js";
 import { difference } from "./panel/history.js";
 
 const EFFECTS = { create: "The object is created again, as it was.", delete: "The object is deleted, with all that it owns." };
 const DONE_MS = 20_000; // so long a change can be undone from its notice
-const post = (path, body) => askJson(path, { method: "POST", body: JSON.stringify(body ?? {}) });
 
 /** `asked`: { verb, … } for the server. `title` names the change. Returns whether it was written. Throws if it is refused at once. */
 export async function change(asked, title) {

@@ -3,6 +3,7 @@
 
 const PLAIN = /^[\w./][\w./ @%+=,()-]*(:[\w./@%+=-]+)*$/;
 const RESERVED = /^(true|false|yes|no|on|off|null|y|n|~|\.inf|\.nan|0[xob][\da-f]*|[\d_]*\.?[\d_]*(e[-+]?\d+)?|\d+(:\d+)+.*|\d{4}-\d\d?-\d\d?.*)$/i;
+const UNPRINTABLE = /[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]/g; // JSON leaves these as they are, but YAML needs escapes.
 
 export function yaml(value, indent = "") {
   if (Array.isArray(value)) {
@@ -28,11 +29,13 @@ const nested = (value, indent) => yaml(value, indent);
 
 function scalar(value) {
   if (typeof value !== "string") return String(value);
-  return PLAIN.test(value) && !RESERVED.test(value) && !value.endsWith(" ") ? value : JSON.stringify(value);
+  return PLAIN.test(value) && !RESERVED.test(value.replaceAll("_", "")) && !value.endsWith(" ") ? value : quoted(value);
 }
 
+const quoted = (text) => JSON.stringify(text).replace(UNPRINTABLE, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
 /** Lines as they are, where nothing in them needs an escape. */
-const isBlock = (text) => !/[^\n\t\x20-\x7e\u00a0-\ud7ff\ue000-\ufffd]|^\s|[ \t]\n|\n\n$/.test(text);
+const isBlock = (text) => !/[^\n\t\x20-\x7e\u00a0-\ud7ff\ue000-\ufffd]|[\u2028\u2029\ufeff]|^\s|[ \t]\n|\n\n$/.test(text);
 
 function block(text, indent) {
   const mark = text.endsWith("\n") ? "|" : "|-";

@@ -1,4 +1,4 @@
-// The buttons that scale, restart and delete the panel's object.
+// The buttons that scale, restart, roll back and delete the panel's object.
 
 import { element, setText } from "../dom.js";
 import { change } from "../edits.js";
@@ -13,6 +13,15 @@ export function address(world, kind, { ns, name }) {
   return { root, resource, ns, name };
 }
 
+/** Show the object's new number of replicas in the buttons' field, unless the user is typing another one. */
+export function followReplicas(node, row) {
+  const field = node.querySelector("input");
+  if (!field || field.defaultValue === String(row.of)) return;
+  const isTyping = document.activeElement === field && field.value !== field.defaultValue;
+  field.defaultValue = String(row.of);
+  if (!isTyping) field.value = field.defaultValue;
+}
+
 export function actions(world, kind, row, named) {
   const refusal = element("span.problem", { role: "alert" });
   const begin = (asked, title) => {
@@ -25,6 +34,7 @@ export function actions(world, kind, row, named) {
   return [
     ...(SCALABLE.includes(kind) ? [replicas, button("Scale", scale)] : []),
     ...(RESTARTABLE.includes(kind) ? [button("Restart", () => begin({ verb: "restart" }, `Restart ${named}`))] : []),
+    ...(RESTARTABLE.includes(kind) ? [button("Roll back", () => begin({ verb: "rollback" }, `Roll back ${named}`))] : []),
     button("Delete", () => begin({ verb: "delete" }, `Delete ${named}`)), refusal,
   ];
 }

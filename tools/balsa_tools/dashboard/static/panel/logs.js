@@ -3,7 +3,7 @@
 import { ask, askJson } from "../connection.js";
 import { element, withClusterName } from "../dom.js";
 import { LogView } from "../logview.js";
-import { apiPath, podsOf } from "../objects.js";
+import { apiPath, find, podsOf } from "../objects.js";
 
 const LINES = 1000;
 
@@ -23,7 +23,9 @@ export class Logs {
 
   /** The chosen pod stays in the list when it goes, so that its last lines can be read. */
   update(_row, changes) {
-    if (this.kind === "pods" || (changes && !changes.some(({ kind }) => kind === "pods"))) return;
+    if (changes && !changes.some(({ kind }) => kind === "pods")) return;
+    this.#followNextRun();
+    if (this.kind === "pods") return;
     const pods = podsOf(this.world, this.kind, this.id);
     if (!this.row && !pods.length) return this.text.clear("It has no pods.");
     const chosen = this.row ?? pods[0];
@@ -34,6 +36,16 @@ export class Logs {
     if (!this.row) this.#start(chosen);
   }
 
+  /** The stream of a log ends with its container's run. So it is opened again when the pod's state changes. */
+  #followNextRun() {
+    if (this.hasEnded && this.world.isLive && ![this.run, null].includes(this.#run())) this.#follow();
+  }
+
+  #run() {
+    const row = find(this.world, "pods", this.row.ns, this.row.name)?.[1];
+    return row && row.state !== "Terminating" ? `${row.restarts} ${row.state}` : null;
+  }
+
   close() {
     this.isClosed = true;
     this.reading?.abort();
@@ -41,6 +53,7 @@ export class Logs {
 
   async #start(row) {
     this.reading?.abort();
+    this.hasEnded = false;
     this.row = row;
     this.path = apiPath("pods", row);
     try {
@@ -61,6 +74,8 @@ export class Logs {
     if (this.isClosed) return;
     const reading = (this.reading = new AbortController());
     const query = new URLSearchParams({ container: this.container.value, tailLines: LINES, timestamps: true, follow: !this.previous.checked, previous: this.previous.checked });
+    this.hasEnded = false;
+    this.run = this.#run();
     this.text.clear();
     this.state.textContent = "";
     try {
@@ -73,5 +88,8 @@ export class Logs {
     } catch (error) {
       if (!reading.signal.aborted) this.state.textContent = error.message;
     }
+    if (reading.signal.aborted) return;
+    this.hasEnded = true;
+    this.#followNextRun();
   }
 }

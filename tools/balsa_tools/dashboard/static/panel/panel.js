@@ -1,9 +1,10 @@
 // One object, beside whatever view is open: tabs of what it is, what happened to it, what it says.
 
+import { ask } from "../connection.js";
 import { element, pill, setText } from "../dom.js";
 import { icon } from "../icons.js";
-import { find, OWNED, placeOf, SINGULAR } from "../objects.js";
-import { actions } from "./actions.js";
+import { apiPath, find, OWNED, placeOf, SINGULAR } from "../objects.js";
+import { actions, followReplicas } from "./actions.js";
 import { Events } from "./events.js";
 import { History } from "./history.js";
 import { Logs } from "./logs.js";
@@ -24,6 +25,7 @@ const TABS = {
 
 const OF_THE_MOMENT = ["overview", "events", "yaml"];
 const OF_THE_PRESENT = ["logs", "terminal", "log"];
+const METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 const SETTLE_MS = 250; // after the time was dragged
 
 function tabsOf(kind, catalog) {
@@ -141,13 +143,26 @@ export class Panel {
     if (isTouched) {
       const found = find(this.world, kind, ns, name);
       const isOther = found && id && found[0] !== id; // it was made again
-      this.isGone = !found && kind in SINGULAR;
+      if (found || kind in SINGULAR) this.isGone = !found;
       if (found) this.found = found;
+      if (found) followReplicas(this.actions, found[1]);
       if (isOther) this.#open(this.#tabs, this.tab);
       else if (found && !this.part) this.#fill();
       this.#describe();
     }
     if (this.found) this.part?.update?.(this.found[1], changes, isTouched);
+  }
+
+  /** An object without a row is deleted unannounced, so the API is asked whether it is still there. */
+  async tick() {
+    const { target, key, world } = this;
+    if (!target || this.isAsking || target.kind in SINGULAR || !world.isLive || !placeOf(target.kind, world.catalog)) return;
+    this.isAsking = true;
+    const answer = await ask(apiPath(target.kind, target, world.catalog), { headers: { Accept: METADATA } }).catch((error) => error);
+    this.isAsking = false;
+    if (key !== this.key || ![200, 404].includes(answer.status)) return;
+    this.isGone = answer.status === 404;
+    this.#describe();
   }
 
   #describe() {

@@ -10,12 +10,15 @@ import { yaml } from "../yaml.js";
 import { address } from "./actions.js";
 
 const MAX_COLOURED_CHARS = 300_000;
+const drafts = new Map(); // object → { opened, text }, for each edit that is neither written nor discarded
+
+addEventListener("beforeunload", (event) => drafts.size && event.preventDefault());
 
 export class Spec {
   yaml = "";
 
   constructor({ world, kind, row }) {
-    Object.assign(this, { world, kind, row, hides: kind === "secrets" });
+    Object.assign(this, { world, kind, row, hides: kind === "secrets", key: [kind, row.ns, row.name].join("/") });
     this.text = element("pre.text.yaml", { tabindex: "0", "aria-label": "YAML" }, "Loading …");
     this.copy = element("button.small", { onclick: () => this.#copy() }, "Copy");
     this.reveal = element("button.small", { onclick: () => this.#toggle(), hidden: !this.hides }, "Show values");
@@ -38,6 +41,7 @@ export class Spec {
 
   async #load() {
     this.again.hidden = this.edit.hidden = true;
+    if (drafts.has(this.key) && !this.hides && this.world.isLive) return this.#edit(drafts.get(this.key));
     try {
       const object = await readObject(this.world, this.kind, this.row);
       delete object.metadata.managedFields;
@@ -49,17 +53,19 @@ export class Spec {
     }
   }
 
-  #edit() {
-    const field = element("textarea.text", { "aria-label": "YAML", spellcheck: "false" }, this.yaml);
+  #edit({ opened, text } = { opened: this.yaml, text: this.yaml }) {
+    const keep = () => (field.value === opened ? drafts.delete(this.key) : drafts.set(this.key, { opened, text: field.value }));
+    const field = element("textarea.text", { "aria-label": "YAML", spellcheck: "false", oninput: keep }, text);
     const refusal = element("span.problem", { role: "alert" });
     const leave = () => {
+      drafts.delete(this.key);
       this.node.replaceChildren(this.tools, this.text);
       this.#load();
     };
     const review = async () => {
       setText(refusal, "");
       try {
-        if (await change({ ...address(this.world, this.kind, this.row), verb: "edit", yaml: field.value }, `Edit ${this.row.name}`)) leave();
+        if (await change({ ...address(this.world, this.kind, this.row), verb: "edit", opened, yaml: field.value }, `Edit ${this.row.name}`)) leave();
       } catch (error) {
         setText(refusal, error.message);
       }
