@@ -65,6 +65,12 @@ GROUPS = (
         "tools/chaos/ cluster/faults/ tools/bench/ store/",
     ),
     Group(
+        "applications",
+        E2E,
+        _e2e("chaos_application client_faults"),
+        "tools/chaos/ cluster/faults/ store/traffic/ examples/store-service/",
+    ),
+    Group(
         "lifecycle",
         E2E,
         f"cluster/ tools/ shortages/ {_e2e('accidents by_load housekeeping changes store_size supervisor')}",

@@ -84,7 +84,7 @@ class _Run:
         stage.is_one_shot = not stage.has_exercise and stage.program.status == 0
         if not stage.requests:
             raise ClusterError(self._silence())
-        self._say(f"Watching {stage.requests[0].client} without a fault.")
+        self._say(f"Watching {stage.requests[-1].client} without a fault.")
         observed_from_s = time.time()
         plan = Trials(stage, await self._observe(), observed_from_s, self._application.patience_s)
         chosen = [trial for trial in plan.all() if trial.kind in self._application.kinds]

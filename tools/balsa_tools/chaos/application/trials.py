@@ -309,10 +309,11 @@ class Trials:
     async def _cut(self) -> Judgement:
         stage = self._stage
         broken = [watch for usual in self._watches.values() for watch in self._open(usual)]
-        first = len(stage.requests)
         async with asyncio.TaskGroup() as tasks, stage.fault(CLIENT_CUT):
             tasks.create_task(stage.drive())
             await asyncio.sleep(_CUT_S)
+        await stage.refresh()
+        first = len(stage.requests)
         for watch in broken:
             if self._now(watch).end and (judgement := await self._after_break(watch)).result != HELD:
                 return judgement
@@ -320,7 +321,9 @@ class Trials:
         if stage.program.status is not None:
             return _EXITED
         if window.failure is None:
-            if len(stage.requests) > first:
+            if await stage.until(
+                lambda: any(not request.fault for request in stage.requests[first:]), self._patience_s
+            ):
                 return passed("it connected again")
             return doubt("it has made no request since", "give a command that makes it use the store.")
         last_requests = stage.requests[-3:]

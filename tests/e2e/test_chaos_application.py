@@ -1,0 +1,118 @@
+"""`balsa chaos --app` finds the five bugs of the example, and none in its corrected twin."""
+
+import json
+import os
+import shlex
+import socket
+import subprocess
+import sys
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.support.layout import ROOT
+
+EXAMPLE = ROOT / "examples/store-service"
+EXERCISE = ("--", sys.executable, str(EXAMPLE / "exercise.py"))
+SEEDS = os.environ.get("BALSA_SEEDS", "1").split(",")
+INCREMENT = """
+import etcd
+while True:
+    try:
+        value, revision = etcd.get("/n")
+        etcd.put({"/n": str(int(value or 0) + 1)}, unchanged={"/n": revision})
+        break
+    except OSError:
+        pass
+"""
+
+pytestmark = pytest.mark.timeout(400)
+
+
+@pytest.fixture
+def chaos(tmp_path):
+    def run(*words):
+        command = [sys.executable, "-m", "balsa_cluster", "chaos", "-o", "json", *words]
+        done = subprocess.run(
+            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+        )
+        assert list((tmp_path / "tmp").iterdir()) == []
+        return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    (tmp_path / "tmp").mkdir()
+    environment = {**os.environ, "PORT": str(port), "TMPDIR": str(tmp_path / "tmp")}
+    return run
+
+
+def service(file):
+    return shlex.join([sys.executable, str(EXAMPLE / file)])
+
+
+def with_result(report, result):
+    return {verdict["label"]: verdict for verdict in report["verdicts"] if verdict["result"] == result}
+
+
+@pytest.mark.core
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_five_bugs_are_found_and_explained(chaos, seed, tmp_path):
+    status, report = chaos("--app", service("service.py"), "--seed", seed, "--junit=junit.xml", *EXERCISE)
+    bugs = with_result(report, "failed")
+    assert set(bugs) == {
+        "lose-reply /shop/orders",
+        "stale-read",
+        "delay-watch /settings/",
+        "compact-watch /settings/",
+        "expire-lease /shop/leader",
+    }, report["verdicts"]
+    assert status == 1
+    for bug in bugs.values():
+        assert "(pid " in bug["seen"][0]
+        assert bug["seen"][-1].startswith("fix: ")
+    assert f"chaos --app {shlex.quote(service('service.py'))} --seed {seed} -- " in report["replay"]
+    assert len(ElementTree.parse(tmp_path / "junit.xml").findall(".//failure")) == 5
+    assert "the reply was lost" in (tmp_path / "report.html").read_text()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_corrected_service_passes(chaos, seed):
+    status, report = chaos("--app", service("fixed.py"), "--seed", seed, *EXERCISE)
+    assert with_result(report, "failed") == {}
+    assert {verdict["fault"] for verdict in with_result(report, "held").values()} == {
+        "lose-reply",
+        "delay-watch",
+        "compact-watch",
+        "expire-lease",
+        "client-cut",
+    }
+    assert status == 0
+
+
+def test_a_program_that_exits_is_its_own_exercise(chaos):
+    program = f"cd {shlex.quote(str(EXAMPLE))} && {shlex.join([sys.executable, '-c', INCREMENT])}"
+    status, report = chaos("--app", program)
+    assert set(with_result(report, "failed")) == {"lose-reply /n"}
+    assert status == 1
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("--app", "echo no configuration; exit 7"), "The program's last output:\n    no configuration"),
+        (("--app", "sleep 600", "--recover=1s"), "has sent no request to the temporary store"),
+        (("--app", service("fixed.py"), "--recover=2s", "--", "false"), "The command fails without a fault"),
+    ],
+    ids=["exits", "silent", "failing command"],
+)
+def test_what_cannot_be_tested_is_not_called_right(chaos, words, reason):
+    status, report = chaos(*words)
+    assert reason in report["doubts"][0]
+    assert status == 3
+
+
+@pytest.mark.parametrize("flag", ["--fault=kill", "--minutes=1", "--observe"])
+def test_the_flags_of_other_runs_are_refused(chaos, flag):
+    status, message = chaos("--app", "true", flag)
+    assert "--app" in message
+    assert status == 2
