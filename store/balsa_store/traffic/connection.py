@@ -154,42 +154,32 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
                 response = await self.traffic.interceptor.serve(exchange)
         except (Exception, asyncio.CancelledError) as error:
             if recorder is not None:
-                part, operations, _, _, lease, _ = self._summary(method, service, request, None)
-                rest = _outcome_of(error), self.awaits(number), self._fault_of(exchange), lease
+                part, operations, _, _, lease, ttl_s = self._summary(method, service, request, None)
+                rest = _outcome_of(error), self.awaits(number), self._fault_of(exchange), lease, ttl_s
                 recorder.add(part, (time.time(), began, client, method, operations, 0, *rest))
             raise
         if recorder is None:
             return response
-        # Most requests are a plain Range or Put, which get the shortest row.
-        is_plain = exchange is None and not self.fault and self.awaits(number)
-        if is_plain and type(response) is kv.RangeResponse:
-            row = time.time(), began, client, method, (of_range(request, response),), response.revision
-            recorder.add(self.reads_part, row)
-        elif is_plain and type(response) is kv.PutResponse:
-            row = time.time(), began, client, method, (of_put(request),), response.revision
-            recorder.add(self._writes_part, row)
+        # Most requests are a plain Range, Put or Txn, which take the shortest way and get the shortest row.
+        kind = type(response) if exchange is None and not self.fault and self.awaits(number) else None
+        if kind is kv.RangeResponse:
+            part = self.reads_part
+            operations = (of_range(request, response),)
+        elif kind is kv.PutResponse:
+            part = self._writes_part
+            operations = (of_put(request),)
+        elif kind is kv.TxnResponse and response.succeeded:
+            listed: list[Fields] = []
+            part = self._writes_part if add_txn(listed, request, response) else self.reads_part
+            operations = listed
         else:
             part, operations, revision, outcome, lease, ttl_s = self._summary(
                 method, service, request, response
             )
-            is_answered = is_plain or self.awaits(number)
-            fault = "" if is_plain else self._fault_of(exchange)
-            recorder.add(
-                part,
-                (
-                    time.time(),
-                    began,
-                    client,
-                    method,
-                    operations,
-                    revision,
-                    outcome,
-                    is_answered,
-                    fault,
-                    lease,
-                    ttl_s,
-                ),
-            )
+            rest = outcome, self.awaits(number), self._fault_of(exchange), lease, ttl_s
+            recorder.add(part, (time.time(), began, client, method, operations, revision, *rest))
+            return response
+        recorder.add(part, (time.time(), began, client, method, operations, response.revision))
         return response
 
     def renewed(self, service: StoreService, results: list[LeaseResult]) -> None:

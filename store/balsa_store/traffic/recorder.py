@@ -2,7 +2,7 @@
 
 The record has three parts with their own limits, so that neither Kubernetes nor a flood of reads evicts a user's
 writes. Rows wait in memory for at most `_FLUSH_S`. A user's write is in the file before its reply leaves, unless
-the files were written within the last `_SPACING_S`. So a kill loses only the last moments of a burst.
+the files were written within the last `_FLUSH_S`. So a kill loses only the last moments of a burst.
 """
 
 from __future__ import annotations
@@ -27,9 +27,8 @@ MAX_KEY_BYTES = 256  # These two limits apply to an entry that is longer than `_
 MAX_OPERATIONS = 128
 _MAX_ROW_BYTES = 16 * 1024
 _MAX_BLOCK_BYTES = SEGMENT_BYTES // 8
-_MAX_WAITING_ROWS = 256  # in one part
+_MAX_WAITING_ROWS = 200  # in one part
 _FLUSH_S = 0.05
-_SPACING_S = 0.01
 _OPERATIONS_AT = r.Row.__struct_fields__.index("operations")
 _TRUNCATED_AT = r.Row.__struct_fields__.index("is_truncated")
 
@@ -62,7 +61,7 @@ class Recorder:
     def add(self, part: str, row: Fields) -> None:
         rows = self._waiting[part]
         rows.append(row)
-        if len(rows) >= _MAX_WAITING_ROWS or (part is r.WRITES and row[0] - self._flushed_at > _SPACING_S):
+        if len(rows) >= _MAX_WAITING_ROWS or (part is r.WRITES and row[0] - self._flushed_at > _FLUSH_S):
             self.flush()
         elif self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_FLUSH_S, self.flush)
