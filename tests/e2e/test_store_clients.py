@@ -92,6 +92,32 @@ def test_a_lone_store_moves_to_chosen_ports_and_serves_plain_http(own: Cluster) 
 
 
 @pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed")
+def test_a_fault_of_clients_reaches_a_pod_but_not_the_api_server(own: Cluster, tmp_path: Path) -> None:
+    own.balsa("up", *SMALL, "--store-for-pods")
+    if own.status()["network"] != "netns":
+        pytest.skip("pods have no mounts of their own here")
+    kubectl = Kubectl(kubectls.newest(), own.kubeconfig, tmp_path / "cache")
+    kubectl("apply", "-f", "-", input=POD)
+    kubectl("label", "pod", "client", "app=client")
+
+    def put_in_pod() -> str:
+        done = kubectl.run("exec", "client", "--", "etcdctl", "--dial-timeout=3s", "put", "/app/a", "1")
+        return done.stdout + done.stderr
+
+    until(put_in_pod, "a write of the pod", 60, wanted=lambda out: "OK" in out)
+    for client in ("pod/client", "app=client"):
+        own.balsa("chaos", "inject", "lose-reply", client)
+        own.balsa("store", "put", "/app/a", "of the host")
+        assert "Unavailable" in put_in_pod()
+        assert "the Put of /app/a by pod default/client" in own.balsa("chaos", "heal")
+
+    own.balsa("chaos", "inject", "client-cut", "all")
+    kubectl("create", "configmap", "during-the-cut")
+    assert "it has affected no client" in own.balsa("chaos", "ls")
+    assert "OK" not in put_in_pod()
+
+
+@pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed")
 def test_a_pod_uses_the_store_but_not_the_keys_of_kubernetes(own: Cluster, tmp_path: Path) -> None:
     own.balsa("up", *SMALL, "--store-for-pods")
     if own.status()["network"] != "netns":
@@ -113,6 +139,11 @@ def test_a_pod_uses_the_store_but_not_the_keys_of_kubernetes(own: Cluster, tmp_p
         assert "permission denied" in in_pod("user", "add", "other:password")
 
     check_access("first")
+    assert "pod default/client at store-" in own.balsa("history", "key/app/a")
+    assert "/registry/" not in own.balsa(
+        "store", "requests", "--prefix", "/registry/pods/", "--client=user/root"
+    )
+    assert "apiserver-1 (pid" in own.balsa("store", "clients", "--all")
     enable_authentication(own)
     own.balsa("kill", "store-1", "--for=5m")
     check_access("without a member")

@@ -79,12 +79,14 @@ class AnsweringSupervisor(ReplacingSupervisor):
         return {}
 
     def _status(self) -> control.Status:
-        return {
+        status: control.Status = {
             **cast(control.Status, self.facts),
             "by_load": self.numbers.shown(),
             "processes": [self._child_status(each) for each in self.children.values()],
-            "client_faults": self.leases.of_clients() if self.leases is not None else [],
         }
+        if self.leases is not None and (of_clients := self.leases.of_clients()):
+            status["client_faults"] = of_clients
+        return status
 
     def _child_status(self, child: Child) -> control.ProcessStatus:
         process, leases = child.process, self.leases

@@ -73,6 +73,10 @@ def test_a_cluster_on_an_etcd(sim, stores):
             "            http://127.0.0.1:2 does not answer: down",
         ]
     ]
+    assert sim.balsa("chaos inject lose-reply all") == (
+        "2> balsa: lose-reply acts inside the store: this cluster runs on an existing etcd, whose members Balsa "
+        "neither starts nor disturbs\nexit 2\n"
+    )
     assert sim.session(
         "kill store", "chaos inject slow-disk store", "up --stores 3", "up --reset etcd-servers"
     ) == (

@@ -239,3 +239,20 @@ def test_no_slice_grows_with_the_store(name: str, monkeypatch) -> None:
         return most
 
     assert longest(120) < 1.5 * longest(30)
+
+
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_a_read_as_of_an_earlier_revision_is_answered_as_it_was_then(is_transaction: bool) -> None:
+    store = filled()
+    then = store.revision
+    read = RangeRequest(**ALL)
+    request = TxnRequest([Compare("GREATER", "VERSION", **ALL)], [RequestOp(request_range=read)])
+    expected = store.txn(request) if is_transaction else store.range(read)
+    store.delete_range(DeleteRangeRequest(**ALL))
+    work = store.reading_as_of(request if is_transaction else read, then)
+    next(work)
+    store.compact(CompactionRequest(store.revision))
+    for _ in range(100):
+        store.release_some(100)
+    assert finished(work) == expected
+    assert not store.is_in_use

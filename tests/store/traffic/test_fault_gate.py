@@ -61,3 +61,9 @@ async def test_a_connection_that_exceeds_the_budget_is_reset(silenced, monkeypat
     silenced.connection.write(bytes(1000))
     assert silenced.socket.abort.called
     assert silenced.budget.held_bytes == 0
+
+
+async def test_replies_to_a_client_that_has_gone_are_not_kept(silenced):
+    silenced.socket.is_closing = lambda: True
+    silenced.connection.write(b"reply")
+    assert silenced.budget.held_bytes == 0

@@ -458,3 +458,44 @@ def test_a_watcher_that_is_paused_twice_misses_no_event(bench: Bench) -> None:
 def test_a_new_store_does_not_wake_an_idle_stream(bench: Bench) -> None:
     bench.hub.reset(MvccStore(LeaseTable()))
     assert bench.woken == 0
+
+
+def test_a_withheld_watcher_gets_no_event_or_progress_until_it_is_released(bench: Bench) -> None:
+    watcher = bench.hub.create(bench.stream, Spec(b"a"), 0, False)
+    bench.put(b"other")
+    bench.hub.withhold(watcher)
+    bench.put(b"a")
+    bench.compact(3)
+    bench.hub.request_progress(bench.stream)
+    assert told(bench.drain()) == ["created"]
+    woken = bench.woken
+    bench.hub.release(watcher)
+    assert bench.woken > woken
+    assert told(bench.drain()) == ["+a@3", "progress 3"]
+    bench.hub.release(watcher)
+    assert not bench.stream.unsynced
+
+
+@pytest.mark.parametrize("is_released_first", [False, True])
+def test_a_watcher_that_is_withheld_and_paused_waits_for_both(bench: Bench, is_released_first: bool) -> None:
+    watcher = bench.hub.create(bench.stream, Spec(b"a"), 0, False)
+    bench.hub.mark_unconfirmed(watcher)
+    bench.hub.withhold(watcher)
+    bench.put(b"a")
+    bench.hub.pause_unconfirmed()
+    steps = [lambda: bench.hub.confirm(watcher, None), lambda: bench.hub.release(watcher)]
+    steps.pop(is_released_first)()
+    assert told(bench.drain()) == ["created"]
+    steps.pop()()
+    assert told(bench.drain()) == ["+a@2"]
+
+
+def test_a_watcher_that_has_ended_is_not_withheld(bench: Bench) -> None:
+    first, second = (bench.hub.create(bench.stream, Spec(b"a"), 0, False) for _ in range(2))
+    bench.hub.withhold(first)
+    for watcher in (first, second):
+        bench.hub.forget(watcher)
+    bench.hub.withhold(second)
+    bench.put(b"a")
+    assert not bench.stream.withheld
+    assert told(bench.drain()) == ["created", "created"]

@@ -17,6 +17,7 @@ from balsa_store.traffic.connection import ClientConnection
 
 MAX_HELD_BYTES = 64 * 1024 * 1024  # for all connections of a member; the one that exceeds it is reset
 SILENT = math.inf
+_INBOUND, _OUTBOUND = 0, 1  # their places in `Delays`
 _ITEM_OVERHEAD_BYTES = 256
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
@@ -63,26 +64,26 @@ class HoldingGate:
         self._on_held = held
         self._budget = budget
         self._loop = asyncio.get_running_loop()
-        self._directions = _Direction(), _Direction()  # in the order of `Delays`
+        self._directions = _Direction(), _Direction()
 
     @property
     def is_empty(self) -> bool:
         return not any(direction.held for direction in self._directions)
 
     def inbound(self, deliver: Callable[[], object], size_bytes: int) -> None:
-        self._take(0, deliver, size_bytes)
+        self._take(_INBOUND, deliver, size_bytes)
 
     def outbound(self, deliver: Callable[[], object], size_bytes: int) -> None:
-        self._take(1, deliver, size_bytes)
+        self._take(_OUTBOUND, deliver, size_bytes)
 
     def release(self) -> None:
         """Pass on what has been held for long enough."""
-        self._release(0)
-        self._release(1)
+        self._release(_INBOUND)
+        self._release(_OUTBOUND)
 
     def discard(self) -> None:
         """Drop all held bytes. If the connection has ended meanwhile, its protocol is told now."""
-        ends = [item for item in self._directions[0].held if not item.size_bytes]
+        ends = [item for item in self._directions[_INBOUND].held if not item.size_bytes]
         for direction in self._directions:
             self._budget.held_bytes -= sum(item.size_bytes + _ITEM_OVERHEAD_BYTES for item in direction.held)
             direction.held.clear()
@@ -109,7 +110,10 @@ class HoldingGate:
             direction.timer = None
         while direction.held:
             left_s = direction.held[0].since_s + self._delays()[side] - self._loop.time()
-            if left_s > 0:
+            is_pointless = (
+                side == _OUTBOUND and self._connection.is_closing()
+            )  # Nobody will release it later.
+            if left_s > 0 and not is_pointless:
                 if left_s != SILENT:
                     direction.timer = self._loop.call_later(left_s, self._release, side)
                 return

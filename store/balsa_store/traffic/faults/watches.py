@@ -131,7 +131,7 @@ class CompactWatch(ArmedFault):
             return
         for watch in watches.by_id.values():
             watcher = watch.watcher
-            is_new = watcher not in watcher.stream.withheld
+            is_new = watcher not in self._withheld and watcher not in watcher.stream.withheld
             if is_new and rules.overlaps(self.prefix, watcher.spec.key, watcher.spec.range_end):
                 after_last_event = watcher.next_revision
                 machine.hub.withhold(watcher)
