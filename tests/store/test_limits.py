@@ -27,6 +27,7 @@ from balsa_store.mvcc.txn import MAX_TXN_OPS
 from balsa_store.raft import codec, config, stretch
 from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
 from balsa_store.service import limits, membership, watch_session
+from balsa_store.traffic import live, record_files, recorder
 from balsa_store.watch import stream
 from tests.store.limits_page import figures, misfits
 
@@ -41,6 +42,13 @@ PROMISED = {
     "Store request size": [limits.MAX_REQUEST_BYTES],
     "Total size of the members' peer URLs": [membership.MAX_URL_BYTES],
     "Operations per transaction": [MAX_TXN_OPS],
+    "A member's [record of requests]": [*recorder.LIMITS_BYTES.values(), record_files.MIN_FREE_BYTES],
+    "Size of an entry in the record": [
+        recorder.MAX_ROW_BYTES,
+        recorder.MAX_OPERATIONS,
+        recorder.MAX_KEY_BYTES,
+    ],
+    "Connections, watches and leases": [live.MAX_LISTED],
 }
 
 

@@ -1,6 +1,6 @@
 """The files of one part of the record. They are bounded and never synced, and their errors reach no request.
 
-    member/requests/PART-STAMP.log    a segment; STAMP is that of its first block, as 16 hex digits
+    member/requests/PART-STAMP.rec    a segment; STAMP is that of its first block, as 16 hex digits
 
     segment = "BALSAREQ" version:u32 previous:u64 block…
     block   = length:u32 crc32:u32 stamp:u64 payload
@@ -97,7 +97,7 @@ class RecordFiles:
 
     def _list(self) -> list[int]:
         try:
-            paths = list(self._directory.glob(f"{self._part}-{'[0-9a-f]' * 16}.log"))
+            paths = list(self._directory.glob(f"{self._part}-{'[0-9a-f]' * 16}.rec"))
         except OSError:
             return []
         return sorted(int(path.stem[-16:], 16) for path in paths)
@@ -169,7 +169,7 @@ class RecordFiles:
         return previous, blocks, at, len(data)
 
     def _path(self, first_stamp: int) -> Path:
-        return self._directory / f"{self._part}-{first_stamp:016x}.log"
+        return self._directory / f"{self._part}-{first_stamp:016x}.rec"
 
 
 def _block(stamp: int, payload: bytes) -> bytes:

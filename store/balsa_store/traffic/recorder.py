@@ -23,9 +23,9 @@ from balsa_store.client import request_text
 from balsa_store.traffic.record_files import SEGMENT_BYTES, RecordFiles
 
 LIMITS_BYTES = {r.WRITES: 8 * 1024 * 1024, r.READS: 6 * 1024 * 1024, r.BALSA: 2 * 1024 * 1024}
-MAX_KEY_BYTES = 256  # These two limits apply to an entry that is longer than `_MAX_ROW_BYTES`.
+MAX_KEY_BYTES = 256  # These two limits apply to an entry that is longer than `MAX_ROW_BYTES`.
 MAX_OPERATIONS = 128
-_MAX_ROW_BYTES = 16 * 1024
+MAX_ROW_BYTES = 16 * 1024
 _MAX_BLOCK_BYTES = SEGMENT_BYTES // 8
 _MAX_WAITING_ROWS = 200  # in one part
 _FLUSH_S = 0.05
@@ -126,7 +126,7 @@ def _payloads(rows: Sequence[Fields]) -> Iterator[bytes]:
     """Encode rows as blocks that fit into a segment."""
     payload = _encode(rows)
     if len(rows) == 1:
-        yield payload if len(payload) <= _MAX_ROW_BYTES else _encode([_truncated(rows[0])])
+        yield payload if len(payload) <= MAX_ROW_BYTES else _encode([_truncated(rows[0])])
     elif len(payload) <= _MAX_BLOCK_BYTES:
         yield payload
     else:

@@ -48,7 +48,7 @@ def change(entry: KeyChange) -> Document:
         "type": "DELETE" if entry.is_delete else "PUT",
         **_bytes("value", entry.value),
         **_bytes("previous_value", entry.previous),
-        **_filled(lease=_lease_id(entry.lease)),
+        **_filled(lease=_lease_id(entry.lease), secret=entry.is_secret),
         "request": request(entry.request) if entry.request else None,
     }
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 
+from balsa_launcher.cluster_spec import ETCD_PREFIX
 from balsa_store.client import Compacted, Event, StoreClient, record_reader
 from balsa_store.client import request_record as r
 from balsa_store.client.record_reader import Cursor, Gap
@@ -37,6 +38,7 @@ class KeyChange:
     previous: bytes | None = None
     lease: int = 0  # For a deletion, this is the lease that the key had.
     request: r.Request | None = None  # None if no record has it
+    is_secret: bool = False  # The values of a Secret of Kubernetes are left out.
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +50,12 @@ class KeyHistory:
 
 
 async def read(
-    store: StoreClient, key: bytes, range_end: bytes = b"", limit: int = 100, after_revision: int = 0
+    store: StoreClient,
+    key: bytes,
+    range_end: bytes = b"",
+    limit: int = 100,
+    after_revision: int = 0,
+    kubernetes_prefix: str = ETCD_PREFIX,
 ) -> KeyHistory:
     """Return the last `limit` changes of a key or a range after a revision. Raises StoreError."""
     revision = (await store.range(key, count_only=True)).revision
@@ -63,7 +70,14 @@ async def read(
     reading = await record_reader.read(store, Cursor(), (r.WRITES, r.BALSA), keeps)
     changes = joined(stored, reading.requests, key, range_end)
     changes = [change for change in changes if after_revision < change.revision <= revision]
-    return KeyHistory(changes[-limit:], revision, reading.gaps, reading.failures)
+    secrets = f"{kubernetes_prefix.rstrip('/')}/secrets/".encode()
+    shown = [
+        replace(change, value=None, previous=None, is_secret=True)
+        if change.key.startswith(secrets)
+        else change
+        for change in changes[-limit:]
+    ]
+    return KeyHistory(shown, revision, reading.gaps, reading.failures)
 
 
 def joined(

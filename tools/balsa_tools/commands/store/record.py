@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 
 from balsa_base.program import output
+from balsa_launcher.cluster_spec import ETCD_PREFIX
 from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreClient, record_reader
 from balsa_store.client import request_record as r
@@ -22,6 +23,7 @@ from balsa_tools.store_clients import activity, documents, key_history
 from balsa_tools.store_clients.key_history import KeyChange
 
 _FOLLOW_INTERVAL_S = 0.2
+_ALL = 2**31
 _MAX_VALUE_CHARACTERS = 60
 _PARTS = {r.WRITES: "writes", r.READS: "reads", r.BALSA: "Balsa's own requests"}
 
@@ -51,9 +53,10 @@ async def requests(store: StoreClient, args: Namespace, _: Guard) -> None:
 
 async def history(store: StoreClient, args: Namespace, _: Guard) -> None:
     since = moment.typed(args.since, begins=True) if args.since else {}
-    limit = args.limit or 2**31
+    limit = args.limit or _ALL
+    read = partial(key_history.read, store, kubernetes_prefix=args.target.kubernetes_prefix or ETCD_PREFIX)
     for key in (args.key, *args.other_keys):
-        found = await key_history.read(store, *_key_range(key, args.prefix), limit, since.get("revision", 0))
+        found = await read(*_key_range(key, args.prefix), limit, since.get("revision", 0))
         if found.changes:
             break
     else:
@@ -74,7 +77,7 @@ async def history(store: StoreClient, args: Namespace, _: Guard) -> None:
         if not args.follow:
             return
         await asyncio.sleep(_FOLLOW_INTERVAL_S)
-        found = await key_history.read(store, *_key_range(key, args.prefix), 2**31, found.revision)
+        found = await read(*_key_range(key, args.prefix), _ALL, found.revision)
         changes = found.changes
 
 
@@ -137,7 +140,7 @@ def _change_row(change: KeyChange, with_key: bool) -> list[str]:
     if request is not None:
         who = f"{text.client(request.client)} at {text.printable(request.member)}"
         row = [text.clock(request.time_s), row[1], who, request.method]
-    after = "deleted" if change.is_delete else _value(change.value)
+    after = "deleted" if change.is_delete else "(a Secret)" if change.is_secret else _value(change.value)
     effect = after if change.previous is None else f"{_value(change.previous)} -> {after}"
     if request is not None and not request.is_answered:
         effect += "  applied, but the client got no reply"
