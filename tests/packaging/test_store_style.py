@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 
 STORE = Path(__file__).parents[2] / "store/balsa_store"
-# These have versions of their own: the formats of three files, and the pinned release of a library.
+# These have versions of their own: the formats of four files, and the pinned release of a library.
 OTHER_VERSIONS = (
     "bbolt/pages.py",
     "raft/storage/record.py",
     "raft/storage/snapshot.py",
+    "traffic/record_files.py",
     "raft/core/adapter.py",
 )
 A_VERSION = re.compile(r"(?i)(?<![a-z])version(?![a-z])")

@@ -83,10 +83,10 @@ async def read(
         return requests, list(gaps.values()), query.until
 
     answers, failures = await _ask_all(client, of_member)
-    requests = [request for found, _, _ in answers.values() for request in found]
+    requests = [request for of_one, _, _ in answers.values() for request in of_one]
     requests.sort(key=lambda request: request.time_s + request.duration_s)
     stamps = {**cursor.stamps, **{url: stamp for url, (_, _, stamp) in answers.items()}}
-    gaps = [gap for _, found, _ in answers.values() for gap in found]
+    gaps = [gap for _, of_one, _ in answers.values() for gap in of_one]
     return Reading(requests[-limit:], Cursor(cursor.since_s, stamps), gaps, failures)
 
 

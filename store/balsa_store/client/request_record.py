@@ -12,11 +12,21 @@ from balsa_store.mvcc.query import in_range
 
 REQUESTS_PATH = "/balsa/1/requests"
 # These are the parts of a record: the users' writes, their other requests, and those of Balsa's own processes.
-WRITES, READS, BALSA = "writes", "reads", "balsa"
+WRITES = "writes"
+READS = "reads"
+BALSA = "balsa"
 
-OK, COMPARE_FAILED, EXPIRED, COMPACTED = "ok", "compare failed", "expired", "compacted"
-CANCELLED, DISCONNECTED = "cancelled", "disconnected"
-WATCH_CREATE, WATCH_END, LEASE_EXPIRE = "WatchCreate", "WatchEnd", "LeaseExpire"
+# These are the outcomes that are no errors of the store.
+OK = "ok"
+COMPARE_FAILED = "compare failed"
+EXPIRED = "expired"
+COMPACTED = "compacted"
+CANCELLED = "cancelled"
+DISCONNECTED = "disconnected"
+# These are the methods that are no calls of etcd.
+WATCH_CREATE = "WatchCreate"
+WATCH_END = "WatchEnd"
+LEASE_EXPIRE = "LeaseExpire"
 
 
 def parts(with_balsa: bool) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import Any, Protocol, TypeAlias, cast
 
 import msgspec
 
@@ -31,8 +31,8 @@ from balsa_store.traffic.operations import Fields, add_txn, of_delete, of_other,
 from balsa_store.traffic.recorder import Recorder, encoded
 from balsa_store.watch.stream import WatchResponse
 
-if TYPE_CHECKING:
-    from balsa_store.traffic.watches import ClientWatches
+# This stands for the class of that name in `watches`, which imports this module.
+ClientWatches: TypeAlias = Any
 
 MAX_LEASE_OWNERS = 20_000
 _MAX_TEXT = 256  # characters of a user's name or of an error's message
