@@ -15,7 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from balsa_cluster import Cluster, command
+from balsa_cluster import Cluster
+from balsa_cluster.store import connect
 from tests.support import browser
 from tests.support.browser import Page
 
@@ -61,6 +62,8 @@ def main() -> None:
             take_failing_pod(cluster, page)
         with Cluster(*LESSON, home=Path(directory) / "lesson") as store, dashboard(store) as link:
             take_deposed_leader(page, link)
+        with Cluster("--store-only", home=Path(directory) / "jobs") as store, dashboard(store) as link:
+            take_keys(store, page, link)
 
 
 def take_election(cluster: Cluster, page: Page, link: str) -> None:
@@ -98,6 +101,25 @@ def take_deposed_leader(page: Page, link: str) -> None:
     click(page, f"Write through {successor}")
     watch(page, AFTER_S)
     save(page, "dashboard-raft.png")
+
+
+def take_keys(cluster: Cluster, page: Page, link: str) -> None:
+    with (
+        connect() as store,
+        store.lock("/app/leader"),
+        running(cluster, "store", "watch", "/app/config/", "--prefix"),
+    ):
+        store.put("/app/config/workers", "4")
+        for number in range(1, 4):
+            store.put(f"/app/jobs/{number}", f'{{"send": "invoice-{number}.pdf"}}')
+            store.put("/app/counter", str(number))
+        page.open(f"{link}&view=store")
+        key = "[...document.querySelectorAll('.link')].find((each) => each.innerText === '/app/counter')"
+        page.until(f"!!{key} && !{key}.click()")
+        page.until(
+            "document.body.innerText.includes('/app/config/*') && !!document.querySelector('.key-changes li')"
+        )
+        save(page, "dashboard-store.png")
 
 
 def click(page: Page, label: str) -> None:
@@ -143,7 +165,7 @@ def dashboard(cluster: Cluster) -> Iterator[str]:
 def running(cluster: Cluster, *words: str) -> Iterator[subprocess.Popen[str]]:
     """Run a command of `balsa` on the cluster, and end it afterwards."""
     with subprocess.Popen(
-        [sys.executable, command.__file__, *words],
+        [sys.executable, "-m", "balsa_cluster", *words],
         env={**os.environ, **cluster.environment},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

@@ -10,7 +10,7 @@ from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.state.urls import Endpoint
 from balsa_tools.dashboard import applications, links
 from balsa_tools.dashboard.links import Links
-from balsa_tools.why import probe
+from balsa_tools.why import fetch, namespaces, probe
 from balsa_tools.why.urls import Candidate
 from balsa_tools.why.world import World
 from tests.cluster.simulated.cluster import SMALL
@@ -22,7 +22,7 @@ AT_ONCE = SimpleNamespace(latest=Candidate.tried)
 def document(spec: ClusterSpec, is_present: bool = True, **objects) -> dict:
     world = World("", {"namespaces": [{"metadata": {"name": "shop"}}], **objects}, 0, [])
     world.is_present = is_present
-    return applications.document(world, spec, AT_ONCE)
+    return applications.document(namespaces.explain_all(fetch.by_namespace(world)), world, spec, AT_ONCE)
 
 
 def test_problems_have_their_namespace_and_services_their_urls(sim):
@@ -32,6 +32,8 @@ def test_problems_have_their_namespace_and_services_their_urls(sim):
     services = [{"metadata": METADATA, "spec": spec}]
     found, place = document(sim.spec, services=services), {"about": "service/web", "ns": "shop"}
     assert [(each["about"], each["ns"]) for each in found["problems"]] == [("service/web", "shop")]
+    assert (found["headline"]["title"], found["headline"]["healthy"]) == ("The cluster has problems", False)
+    assert found["headline"]["because"][0].startswith("service/web ")
     says = "does not answer at http://localhost:30001: no pod is ready"
     assert found["urls"] == [place | {"says": says, "link": "", "fails": True}]
     slices = [{"metadata": METADATA | {"labels": {"kubernetes.io/service-name": "web"}}, "endpoints": [{}]}]

@@ -14,8 +14,10 @@ from aiohttp import web
 from balsa_control_plane.journal import Kind
 from balsa_control_plane.journal.encoder import Recorded
 from balsa_control_plane.journal.notes import Note
+from balsa_tools.dashboard import diagnosis
 from balsa_tools.dashboard.board import Board
 from balsa_tools.dashboard.raft import Raft
+from balsa_tools.why.cause import Cause
 from tests.control_plane.journal.test_journal import begin
 from tests.support import browser
 from tests.support.browser import Page
@@ -414,13 +416,19 @@ async def test_an_object_is_scaled_edited_restarted_and_deleted_after_its_differ
     await show(tmp_path, board, use, api=api.application)
 
 
-async def test_a_failing_pod_heads_the_first_page_and_a_pod_shows_what_it_uses(tmp_path: Path) -> None:
+async def test_the_diagnosis_heads_the_first_page_and_a_pod_shows_what_it_uses(tmp_path: Path) -> None:
     board = a_board(2)
     board.load("processes", {"store-1": crowd.process("store-1", "leader")})
-    board.load("pods", {"p0": crowd.pod(0, "node-1", "CrashLoopBackOff")})
+    board.load(
+        "diagnosis", {"cluster": diagnosis.headline(Cause("the store", MARKUP)) | {"outage": "Run `it`."}}
+    )
 
     def use(page: Page) -> None:
-        page.until("document.querySelector('.notice[data-tone=bad] h2')?.innerText === '1 pod is failing'")
+        assert (
+            page.until("document.querySelector('.notice[data-tone=bad] h2')?.innerText")
+            == f"The store {MARKUP}"
+        )
+        assert page.until("document.querySelector('.connection code')?.innerText") == "it"
         sample = {"at": board.now_ms(), "pods": {"default/web-1": [0.25, 40 << 20]}}
         loop.call_soon_threadsafe(board.record, "podusage", "1", sample, 1)
         page.run("location.hash = '#/cluster/pods/default/web-1'")

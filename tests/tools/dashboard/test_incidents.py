@@ -72,6 +72,33 @@ def test_an_outage_is_told_while_it_lasts_and_ends_with_the_first_write() -> Non
     assert told(looks.look("store-2", 2, silent_ms=200)) == [("was paused", "store-2", [1, 2], 2250)]
 
 
+def test_an_outage_that_was_not_probed_throughout_has_no_length() -> None:
+    looks = Looks()
+    looks.change("store-1", PAUSED)
+    looks.look("", 0, silent_ms=1000)
+    assert [each["gap"] for each in looks.incidents.abandoned().values()] == [None]
+    looks.pulse.begin(looks.now_ms)
+    assert [each["gap"] for each in looks.look("store-2", 2, silent_ms=500)] == [None]
+    assert looks.incidents.abandoned() == {}
+
+
+def test_a_late_answer_does_not_end_an_outage_of_the_api() -> None:
+    pulse = ApiPulse()
+    for sent_ms, now_ms in ((990, 1000), (1010, 1900), (2990, 3000)):
+        pulse.answered(sent_ms, now_ms)
+    assert pulse.outage(0, 3000) == (1000, 3000)
+
+
+def test_a_reload_does_not_interrupt_the_probes() -> None:
+    now_ms = 0
+    board = Board(lambda: now_ms, linger_ms=100)
+    assert not board.is_watched
+    board.close(board.open())
+    assert board.is_watched
+    now_ms = 100
+    assert not board.is_watched
+
+
 def test_a_leader_that_is_slow_to_answer_has_not_fallen() -> None:
     looks = Looks()
     looks.look("", 0)
@@ -179,7 +206,7 @@ def test_the_incident_of_an_api_server_has_the_outage_of_the_api(killed_ms, back
     incidents = Incidents(Pulse(), api_pulse)
     for now_ms in range(1000, 8001, 200):
         if not killed_ms < now_ms < back_ms:
-            api_pulse.answered(now_ms)
+            api_pulse.answered(now_ms - 1, now_ms)
         if now_ms % 1000 == 0:
             server = crowd.process("apiserver-1") | (KILLED if now_ms > killed_ms else {})
             found |= incidents.observe(now_ms, {"apiserver-1": server}, "", 0)

@@ -109,6 +109,7 @@ def test_the_processes(sim, members, board):
                 "revision": 7,
                 "size": 0,
                 "leads": False,
+                "knowsLeader": True,
                 "learner": 0,
             },
         }

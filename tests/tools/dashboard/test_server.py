@@ -145,6 +145,38 @@ async def test_links_are_for_the_owner_s_own_page(server: Server, browser: Brows
     assert await status(headers) == 403
 
 
+@pytest.mark.parametrize("verb", ["keys", "history", "clients", "faults", "inject", "heal"])
+async def test_the_store_is_for_the_owner_s_own_page(server: Server, browser: Browser, verb: str) -> None:
+    async def status(headers: dict[str, str]) -> int:
+        asked = {"id": "61", "limit": 1, "kind": "client-cut", "client": "all", "for": "1s"}
+        return (await browser.post(f"/store/{verb}", headers=headers, json=asked)).status
+
+    headers = await log_in(server, browser)
+    assert await status(origin(browser)) == 401
+    for stranger in ({"Origin": "http://127.0.0.1:1"}, {"Origin": "null"}, {"Host": "evil.example"}):
+        assert await status({**headers, **stranger}) == 403
+    assert await status(headers) == 409  # it would, but there is no cluster
+    server.is_owner = False
+    assert await status(headers) == 403
+
+
+@pytest.mark.parametrize(
+    ("verb", "asked"),
+    [
+        ("keys", {"prefix": 1}),
+        ("keys", {"start": "zz"}),
+        ("history", {"id": "", "limit": 1}),
+        ("history", {"id": "61", "limit": 10**6}),
+        ("inject", {"kind": "kill", "client": "store-1", "for": "1s"}),
+    ],
+)
+async def test_a_bad_request_for_the_store_is_refused(
+    server: Server, browser: Browser, verb: str, asked: object
+) -> None:
+    answer = await browser.post(f"/store/{verb}", headers=await log_in(server, browser), json=asked)
+    assert answer.status == 400
+
+
 async def test_pages_of_others_change_nothing(server: Server, browser: Browser) -> None:
     headers = await log_in(server, browser)
     url = "/machine/store-1/kill"

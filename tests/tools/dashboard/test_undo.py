@@ -75,7 +75,7 @@ STALLED = [{"type": "Progressing", "status": "False", "reason": "ProgressDeadlin
     ("status", "state", "tone"),
     [
         ({"replicas": 3, "updatedReplicas": 3}, "3 of 3 ready", "ok"),
-        ({"replicas": 4, "updatedReplicas": 1}, "rolling out, 1 of 3 updated", "busy"),
+        ({"replicas": 4, "updatedReplicas": 1}, "rolling out, 3 old pods left", "busy"),
         ({"replicas": 4, "conditions": STALLED}, "rollout has stalled, 3 of 3 ready", "bad"),
     ],
 )

@@ -35,7 +35,7 @@ from balsa_launcher.state import kubeconfigs, spec_file
 from balsa_launcher.state.urls import Endpoint
 from balsa_tools.commands import selection
 from balsa_tools.commands.hints import say
-from balsa_tools.dashboard import api_probe, follow, members, past, probe, usage
+from balsa_tools.dashboard import api_probe, diagnosis, follow, members, past, probe, usage
 from balsa_tools.dashboard.board import Board
 from balsa_tools.dashboard.machine import Machine
 from balsa_tools.dashboard.pulse import ApiPulse, Pulse
@@ -46,6 +46,7 @@ from balsa_tools.why.probe import attempt
 
 ADDRESS = "127.0.0.1"
 SHUTDOWN_S = 0.2  # pages connect again by themselves
+RELOAD_MS = 10_000  # The probes continue for this long after the last page has closed.
 FORMER_MS = 3600 * 1000
 REVIEWS = GVR("authentication.k8s.io", "v1", "selfsubjectreviews", namespaced=False)
 MAX_PORT = 65535
@@ -96,7 +97,7 @@ def _config(home: Home, path: str) -> KubeConfig:
 
 
 async def _serve_dashboard(home: Home, spec: ClusterSpec, config: KubeConfig | None, args: Namespace) -> None:
-    board, sessions = Board(lambda: int(time.time() * 1000)), Sessions(time.monotonic)
+    board, sessions = Board(lambda: int(time.time() * 1000), RELOAD_MS), Sessions(time.monotonic)
     about = {
         "cluster": kubeconfigs.context_name(home, spec),
         "name": selection.chosen_name(),
@@ -131,6 +132,7 @@ async def _serve_dashboard(home: Home, spec: ClusterSpec, config: KubeConfig | N
                 lambda now: probe.run(home, now, board, pulse, server.is_owner, server.raft.is_looked_at)
             ),
             with_members(server.raft.run),
+            diagnosis.run(home, board, server.is_owner),
             *([_reload_certificate_forever(home, context)] if context else []),
         ]
         if client and config:

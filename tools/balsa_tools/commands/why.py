@@ -13,16 +13,13 @@ from dataclasses import replace
 from functools import partial
 
 from balsa_base.program import output
-from balsa_launcher import health
 from balsa_launcher.client import ApiClient, ClusterClient
-from balsa_launcher.cluster_spec import ClusterSpec
-from balsa_launcher.health import machine_status, store_refusal
+from balsa_launcher.health import store_refusal
 from balsa_launcher.home import Home
 from balsa_launcher.lifecycle import membership
-from balsa_launcher.state import intents, spec_file
+from balsa_launcher.state import spec_file
 from balsa_node.network import listening
 from balsa_tools import object_names
-from balsa_tools.commands import targets
 from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.evidence import explained, mask
 from balsa_tools.evidence.gather import Witness
@@ -30,17 +27,14 @@ from balsa_tools.log_view import attempts
 from balsa_tools.past import history_text, source
 from balsa_tools.past.source import Source
 from balsa_tools.why import (
+    cluster,
     fetch,
     lookup,
-    machines,
-    namespaces,
     other_kinds,
-    processes,
     render,
     store,
     target,
     urls,
-    watchers,
 )
 from balsa_tools.why.cause import Cause
 from balsa_tools.why.world import World, has_ended
@@ -72,7 +66,7 @@ def _answer(args: Namespace) -> int:
     if args.target and not name:
         raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
     if not args.target and spec_file.is_store_only(Home.find()):
-        return _print_cause(args, _with_resize(Home.find(), _explain_store(Home.find())), ())
+        return _print_cause(args, cluster.with_resize(Home.find(), cluster.explain_store(Home.find())), ())
     spec_file.require_api("`balsa why KIND/NAME`")
     state = source.find()
     namespace = args.namespace or source.default_namespace(state.home)
@@ -121,50 +115,9 @@ def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str], is_ma
     return 0 if cause.healthy else 1
 
 
-def _explain_store(home: Home) -> Cause:
-    survey = membership.survey(*spec_file.existing())
-    rows = health.processes(home)
-    statuses = dict(health.store_statuses(home, rows))
-    cause = store.explain(rows, statuses, survey)
-    if stuck := watchers.find(home, statuses):
-        cause = stuck if cause.healthy else replace(cause, because=(*cause.because, stuck))
-    if refusal := store_refusal.of_members(statuses.items()):
-        return replace(store.of_refusal(refusal), because=() if cause.healthy else (cause,))
-    return cause
-
-
 def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
     whole = _fetch_world(state, "")
-    spec = spec_file.load(state.home) if whole.is_present else None
-    servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.role.is_server else []
-    causes = machines.explain(servers)
-    # With several machines, the survey covers the store.
-    if spec and spec.store_names() and not spec.other_servers():
-        causes += [each for each in [_explain_store(state.home)] if not each.healthy]
-    else:
-        stuck = watchers.find(state.home, spec.store_members()) if spec and not spec.etcd_servers else None
-        causes += filter(None, (whole.refusal, stuck))
-    missing, remarks = _explain_processes(state.home, spec, whole, servers) if spec else ([], [])
-    cause = namespaces.explain_all(fetch.by_namespace(whole), [*causes, *missing])
-    cause = replace(cause, facts=(*cause.facts, *remarks))
-    return _with_resize(state.home, cause) if spec else cause, whole
-
-
-def _with_resize(home: Home, cause: Cause) -> Cause:
-    remark = intents.Resize.remark(home)
-    return replace(cause, facts=(*cause.facts, remark)) if remark else cause
-
-
-def _explain_processes(
-    home: Home, spec: ClusterSpec, world: World, servers: Sequence[machine_status.Machine]
-) -> tuple[list[Cause], list[str]]:
-    # The agent of a known node is explained with that node.
-    rows = [row for row in health.processes(home) if world.get("nodes", spec.node_of(row["name"])) is None]
-    holders = targets.leaders(
-        home, spec, {row["component"] for row in rows if health.absence(row)} - {"store"}
-    )
-    elsewhere = {part for each in servers if each.name != spec.own_server().name for part in each.parts}
-    return processes.explain(rows, holders.values(), elsewhere)
+    return cluster.explain(state.home, whole), whole
 
 
 def _explain_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:

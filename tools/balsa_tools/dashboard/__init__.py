@@ -12,6 +12,10 @@ costs nothing before.
     machine.py    keeps it equal to the machine: processes, members of the store
     members.py    restarts the queries to the store when its membership changes
     raft.py       each member's Raft state when a page asks; cuts and heals links between members
+    diagnosis.py  keeps the diagnosis of `balsa why` on the board
+    store_view.py answers the Store view, and injects the faults of clients
+    store_keys.py pages of the user's keys, and the history of one
+    store_activity.py  clients, watches, locks and leases
     probe.py      probes the store while a page is open
     api_probe.py  probes the API likewise
     pulse.py      throughput, latency and gaps, from the probe's answers; pure

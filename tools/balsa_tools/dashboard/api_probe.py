@@ -19,11 +19,12 @@ async def run(client: Client, board: Board, pulse: ApiPulse) -> None:
     headers = {"User-Agent": client.user_agent}
     while True:
         if board.is_watched:
+            sent_ms = board.now_ms()
             with suppress(ConnectionFailed):
                 # The client's own retries would add their backoff to the outage.
                 response = await client.transport.request("GET", "/version", headers, None, _TIMEOUT_S)
                 if response.status < 500:
-                    pulse.answered(board.now_ms())
+                    pulse.answered(sent_ms, board.now_ms())
         else:
             pulse.reset()
         await asyncio.sleep(_INTERVAL_S if board.is_watched else _UNWATCHED_S)

@@ -9,8 +9,9 @@ from typing import Any
 
 from balsa_control_plane.api import meta
 from balsa_launcher.cluster_spec import ClusterSpec
+from balsa_tools.dashboard import diagnosis
 from balsa_tools.dashboard.links import Links
-from balsa_tools.why import fetch, namespaces, target, urls
+from balsa_tools.why import fetch, target, urls
 from balsa_tools.why.cause import Cause, without_repeats
 from balsa_tools.why.world import KINDS, World
 
@@ -18,14 +19,19 @@ MAX_PODS = 3000  # with more pods the query is too costly, since it lists all ob
 _MAX_URLS = 50
 
 
-def document(whole: World, spec: ClusterSpec | None, links: Links | None = None) -> dict[str, Any]:
-    """Build the dashboard's JSON of the problems and remarks in all namespaces, and with `links` also of the URLs
-    of Ingresses and Services.
+def document(
+    cause: Cause, whole: World, spec: ClusterSpec | None, links: Links | None = None
+) -> dict[str, Any]:
+    """Build the dashboard's JSON of a whole cluster's diagnosis, and with `links` also of the URLs of Ingresses and
+    Services.
     """
     worlds = {each.namespace: each for each in fetch.by_namespace(whole)}
-    found = without_repeats(namespaces.explain_all(list(worlds.values())))
+    found = without_repeats(cause)
+    problems = list(_problems(found, worlds))
+    because = [f"{each['about']} {each['says']}" for each in problems]
     return {
-        "problems": list(_problems(found, worlds)),
+        "headline": diagnosis.headline(found) | {"because": because},
+        "problems": problems,
         "remarks": list(found.facts),
         "urls": list(_links(worlds.values(), spec, links)) if links else [],
     }

@@ -44,8 +44,12 @@ class Page:
 
 
 class Board:
-    def __init__(self, now_ms: Callable[[], int]) -> None:
+    def __init__(self, now_ms: Callable[[], int], linger_ms: int = 0) -> None:
+        """The board counts as watched for `linger_ms` after a page has closed, so that a reload interrupts no
+        measurement."""
         self.now_ms = now_ms
+        self._linger_ms = linger_ms
+        self._watched_until_ms = 0
         self.rows: dict[str, dict[str, Row]] = defaultdict(dict)
         self.versions: dict[str, int] = {}  # the version of each kind's first list
         self.states: dict[str, Row] = {}  # each kind's state: loading, live or refused
@@ -55,7 +59,7 @@ class Board:
 
     @property
     def is_watched(self) -> bool:
-        return bool(self._pages)
+        return bool(self._pages) or self.now_ms() < self._watched_until_ms
 
     def open(self) -> Page:
         """Subscribe a browser page to future changes of the dashboard's rows. A caller that reads `rows` in the
@@ -67,6 +71,7 @@ class Board:
 
     def close(self, page: Page) -> None:
         self._pages.discard(page)
+        self._watched_until_ms = self.now_ms() + self._linger_ms
 
     def load(self, kind: str, rows: Mapping[str, Row]) -> None:
         """Add rows to the dashboard's state that existed before it started, and send them to the open pages,

@@ -1,4 +1,4 @@
-"""Changes to objects from the page, with the user's own credentials: scale, restart, roll back, edit, delete and undo.
+"""Changes to objects, with the user's own credentials: scale, restart, roll back, edit, delete and undo.
 
 Each has two steps. `propose` tries it as a dry run and returns the differences; `carry_out` writes just that,
 unless somebody has changed more than the object's status meanwhile. An undo is a change like any other, and sets

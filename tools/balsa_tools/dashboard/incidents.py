@@ -1,8 +1,9 @@
 """Detects kills, pauses, faults and elections by comparing successive polls of the cluster's processes. Pure.
 
 An incident is a row with `at`, `process`, `component` and `cause`. One of the store's leader also has `gap`, the
-longest time in which the probe got no answer; and unless that member led on in its term, `terms` (before and after)
-and `successor`, which is empty while nobody leads. One of an API server has a `gap` if the API had an outage.
+longest time in which the probe got no answer, or None if it did not probe all that time. Unless that member led on
+in its term, it has `terms` (before and after) and `successor`, which is empty while nobody leads. One of an API
+server has a `gap` if the API had an outage.
 """
 
 from __future__ import annotations
@@ -40,6 +41,11 @@ class Incidents:
         self._tenure: Leadership | None = None
         # This holds a leader's term that has ended, while the gap in the store's answers may still last.
         self._unsettled: tuple[Leadership, Row, int] | None = None
+        self._lasting: dict[str, Row] = {}  # This holds the leader's incident while nobody leads.
+
+    def abandoned(self) -> dict[str, Row]:
+        """Return the incidents whose outage had not ended at the last poll, now that its end will not be seen."""
+        return {id_: incident | {"gap": None} for id_, incident in self._lasting.items()}
 
     def observe(self, now_ms: int, rows: Rows, leader: str, term: int) -> dict[str, Row]:
         """Compare a new poll of the cluster's processes with the previous one, and return the incidents
@@ -56,9 +62,10 @@ class Incidents:
             if what and name in rows
         }
         found |= self._follow_api_outage(now_ms, found)
-        found |= self._finish_leader_incident(now_ms) | (
-            self._follow(now_ms, tenure, leader, term) if tenure else {}
-        )
+        found |= self._finish_leader_incident(now_ms)
+        of_leader = self._follow(now_ms, tenure, leader, term) if tenure else {}
+        found |= of_leader
+        self._lasting = {} if leader else of_leader
         self._rows, self._polled_ms = rows, now_ms
         if leader:
             self._tenure = Leadership(rows[leader], term, now_ms)

@@ -21,7 +21,7 @@ from balsa_launcher.cluster_spec import ClusterSpec, numbered
 from balsa_launcher.components import COMPONENTS
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults import leases
-from balsa_launcher.health import absences, machine_status, store_refusal
+from balsa_launcher.health import absences, machine_status
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
 from balsa_launcher.store_access import StoreAccess
@@ -71,7 +71,6 @@ class Machine:
     pulse: Pulse = field(default_factory=Pulse)
     servers: Row = field(default_factory=dict)  # the control-plane machines, if there can be several
     api_pulse: ApiPulse = field(default_factory=ApiPulse)
-    refusal: str = ""  # why the store refuses requests, if it does
 
     async def run(self) -> None:
         turn, incidents = 0, Incidents(self.pulse, self.api_pulse)
@@ -88,6 +87,8 @@ class Machine:
                     await self._refresh_board(store, turn, incidents)
                     turn += 1
                 else:  # events cannot be dated while no page is open
+                    for id_, incident in incidents.abandoned().items():
+                        self.board.record("incidents", id_, incident, MAX_INCIDENTS)
                     incidents = Incidents(self.pulse, self.api_pulse)
                 await asyncio.sleep(INTERVAL_S)
 
@@ -115,7 +116,7 @@ class Machine:
         self.board.put("gauges", "machine", gauges, remember=turn % REMEMBERED == 0)
         if self.servers:
             self.board.put("gauges", "servers", self.servers, remember=turn % REMEMBERED == 0)
-        self.board.say("processes", "live", self.refusal)
+        self.board.say("processes", "live")
         self._record_incidents(rows, logs, incidents)
         if turn:  # the first poll has nothing to compare CPU times with
             self._record_load(rows, gauges)
@@ -169,6 +170,7 @@ class Machine:
                 "revision": status.revision,
                 "size": status.db_size_bytes,
                 "leads": status.leader == status.member_id,
+                "knowsLeader": bool(status.leader),
                 "learner": status.is_learner,
             }
 
@@ -227,7 +229,6 @@ class Machine:
         return round(max(used_s - before[2], 0) / max(now_s - before[1], 0.001), 3)
 
     def _ask_leaders(self) -> None:
-        self.refusal = str(store_refusal.find(self.home) or "")
         if self.spec.is_store_only:
             return
         client = ClusterClient(self.home, self.spec)

@@ -23,6 +23,10 @@ class Gap(NamedTuple):
     from_ms: int
     to_ms: int
 
+    @classmethod
+    def from_span(cls, span: outages.Span) -> Gap:
+        return cls(round(span.from_s * 1000), round(span.to_s * 1000))
+
     @property
     def length_ms(self) -> int:
         return self.to_ms - self.from_ms
@@ -39,14 +43,16 @@ class Pulse:
         self._revision = self._sampled_revision = 0
         self._sampled_ms = now_ms
         self.answered_ms = 0  # when the last answer came that was not a late one
+        self._first_answer_ms = 0
         self._account = outages.Account(now_ms / 1000)
 
     def answered(self, now_ms: int, latency_ms: float, revision: int) -> None:
         """Record an answer of the store, with its latency and the gap since the one before."""
         if not self.answered_ms:
+            self._first_answer_ms = now_ms
             self._account.restart(now_ms / 1000)
         elif ended := self._account.succeed((now_ms - latency_ms) / 1000, now_ms / 1000):
-            self._gaps.append(Gap(round(ended.from_s * 1000), round(ended.to_s * 1000)))
+            self._gaps.append(Gap.from_span(ended))
         self.answered_ms = round(self._account.served_s * 1000)
         self._latencies_ms.append(latency_ms)
         self._revision = max(self._revision, revision)
@@ -69,9 +75,9 @@ class Pulse:
 
     def longest_gap(self, since_ms: int, now_ms: int) -> Gap | None:
         """Return the longest time without an answer from the store that ends after `since_ms` or still lasts.
-        Return None if no probe was ever answered.
+        Return None if no probe had been answered by `since_ms`, because the outage may then have begun unseen.
         """
-        if not self.answered_ms:
+        if not self.answered_ms or self._first_answer_ms > since_ms:
             return None
         gaps = [each for each in self._gaps if each.to_ms > since_ms]
         return max([*gaps, Gap(self.answered_ms, now_ms)], key=lambda each: each.length_ms)
@@ -85,10 +91,15 @@ class ApiPulse:
         """Forget the answers, so that the time without probes does not count as an outage."""
         self.answered_ms = 0
         self._last_outage = Gap(0, 0)
+        self._account = outages.Account(0)
 
-    def answered(self, now_ms: int) -> None:
-        self._last_outage = self.outage(self.answered_ms, now_ms) or self._last_outage
-        self.answered_ms = now_ms
+    def answered(self, sent_ms: int, now_ms: int) -> None:
+        if not self.answered_ms:
+            self._account.restart(now_ms / 1000)
+        elif ended := self._account.succeed(sent_ms / 1000, now_ms / 1000):
+            gap = Gap.from_span(ended)
+            self._last_outage = gap if gap.length_ms >= _SHORTEST_API_OUTAGE_MS else self._last_outage
+        self.answered_ms = round(self._account.served_s * 1000)
 
     def outage(self, since_ms: int, now_ms: int) -> Gap | None:
         """Return the longer of the API's current outage and its last one, if that has ended after `since_ms`."""

@@ -129,7 +129,7 @@ def _rolling_workload_row(obj: Object) -> Row:
     strategy = meta.nested(obj, "spec", "updateStrategy", default={})
     keeps_old_pods = strategy.get("type") == "OnDelete" or meta.nested(strategy, "rollingUpdate", "partition")
     if old > 0 and shown["of"] and not keeps_old_pods:
-        return shown | {"state": f"rolling out, {updated} of {shown['of']} updated", "tone": "busy"}
+        return shown | {"state": f"rolling out, {old} old pod{'' if old == 1 else 's'} left", "tone": "busy"}
     return shown
 
 

@@ -13,6 +13,7 @@
     POST /machine/PROCESS/VERB         kill, pause, resume
     GET  /raft                         the members' logs and votes, and the links between them
     POST /raft/VERB                    cut, heal, write
+    POST /store/VERB                   keys, history, clients, faults, inject, heal; a key may not fit into a URL
 
 All but the first two need the cookie and the key. A WebSocket's first message has the key, since browsers let
 scripts set no header there.
@@ -58,10 +59,11 @@ from balsa_tools.dashboard.board import Board
 from balsa_tools.dashboard.links import Links
 from balsa_tools.dashboard.raft import Raft
 from balsa_tools.dashboard.sessions import Sessions
+from balsa_tools.dashboard.store_view import BadRequest, StoreView
 from balsa_tools.log_view import attempts
 from balsa_tools.past import journals
+from balsa_tools.why import cluster, render, target, urls
 from balsa_tools.why import fetch as why
-from balsa_tools.why import render, target, urls
 from balsa_tools.why.world import World
 
 KEY_HEADER = "X-Balsa-Key"
@@ -90,11 +92,13 @@ class Server:
     is_owner: bool = True
     files: dict[str, files.File] = field(default_factory=files.load)
     raft: Raft = field(init=False)
+    _store: StoreView = field(init=False)
     _edits: edits.Edits | None = field(init=False)
     _links: Links = field(init=False, default_factory=Links)
 
     def __post_init__(self) -> None:
         self.raft = Raft(self.home)
+        self._store = StoreView(self.home)
         self._edits = edits.Edits(self.client) if self.client else None
 
     def application(self) -> web.Application:
@@ -117,6 +121,7 @@ class Server:
         app.router.add_post("/machine/{process}/{verb}", self._signal_process)
         app.router.add_get("/raft", self._serve_raft_views)
         app.router.add_post("/raft/{verb}", self._act_on_raft)
+        app.router.add_post("/store/{verb}", self._ask_store)
         app.router.add_get("/{path:.*}", self._serve_static_file)
         return app
 
@@ -129,7 +134,7 @@ class Server:
             response = await handler(request)
         except web.HTTPException as error:
             response = _message_response(error.status, error.text or error.reason)
-        except edits.BadEdit as error:
+        except (edits.BadEdit, BadRequest) as error:
             response = _message_response(400, str(error))
         except StatusError as error:
             response = _message_response(error.code, error.message)
@@ -247,7 +252,9 @@ class Server:
     async def _serve_applications(self, _: web.Request) -> web.Response:
         if len(self.board.rows["pods"]) > applications.MAX_PODS:
             raise ClusterError("in a cluster of this size, only `balsa why` looks for causes")
-        found = applications.document(await self._fetch_world(""), spec_file.load(self.home), self._links)
+        whole = await self._fetch_world("")
+        cause = await asyncio.to_thread(cluster.explain, self.home, whole, with_watchers=self.is_owner)
+        found = applications.document(cause, whole, spec_file.load(self.home), self._links)
         return _json_response(found | {"problems": list(map(self._naming_cluster, found["problems"]))})
 
     def _naming_cluster(self, diagnosis: dict[str, Any]) -> dict[str, Any]:
@@ -346,6 +353,13 @@ class Server:
         if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
             raise web.HTTPBadRequest(text="members: this is no list of names")
         return _json_response(await verbs[verb](names))
+
+    async def _ask_store(self, request: web.Request) -> web.Response:
+        if (answer := self._store.verbs.get(request.match_info["verb"])) is None:
+            raise web.HTTPNotFound(text="there is no such request for the store")
+        if not self.is_owner:
+            raise web.HTTPForbidden(text="the store's keys and clients are open to the cluster's owner only")
+        return _json_response(await asyncio.to_thread(answer, await _read_json_object(request)))
 
 
 def _of_api(part: _Part | None) -> _Part:

@@ -37,18 +37,16 @@ def _undone(before: Any, after: Any, present: Any, path: str) -> Any:
 
 
 def _undone_fields(versions: Sequence[Object], path: str) -> Object:
-    before, after, present = versions
+    before, _, present = versions
     names = list(present)
     # A field that comes back gets its old place, because the order of a list such as `env` matters.
     for place, name in enumerate(before):
         if name not in present:
             names.insert(place, name)
-    fields = {
-        name: _undone(
-            *(each.get(name, _ABSENT) for each in (before, after, present)), f"{path}.{name}".lstrip(".")
-        )
-        for name in names
-    }
+    fields = {}
+    for name in names:
+        old, new, now = (each.get(name, _ABSENT) for each in versions)
+        fields[name] = _undone(old, new, now, f"{path}.{name}" if path else name)
     return {name: value for name, value in fields.items() if value is not _ABSENT}
 
 

@@ -1,6 +1,7 @@
 """`balsa why`: explain the chain of causes behind an unhealthy object, and suggest the next thing to do.
 
 target  parses the object's name, and calls the module that explains it
+cluster asks the supervisor, the store and the machines, and explains the whole cluster
 fetch   fetches the objects that an explanation may need
 lookup  fetches an object of any other kind, and its owners
 world   holds the fetched objects, and answers queries about them

@@ -5,16 +5,18 @@ import { test } from "node:test";
 
 import { cores, milliseconds, shortName } from "../../../../tools/balsa_tools/dashboard/static/format.js";
 import { describe, joined, timeline } from "../../../../tools/balsa_tools/dashboard/static/lanes.js";
-import { latestNews, verdict } from "../../../../tools/balsa_tools/dashboard/static/news.js";
+import { banner, headline } from "../../../../tools/balsa_tools/dashboard/static/headline.js";
+import { latestNews } from "../../../../tools/balsa_tools/dashboard/static/incidents.js";
 import { loadsOf, mostUrgent } from "../../../../tools/balsa_tools/dashboard/static/overview/loads.js";
 import { newestIndex } from "../../../../tools/balsa_tools/dashboard/static/processes.js";
 import { runsOf, timeTicks, valueTicks } from "../../../../tools/balsa_tools/dashboard/static/scale.js";
 
 const member = (name, more) => ({ name, component: "store", state: "running", tone: "ok", role: "follower", pid: 1, faults: "", ...more });
 const ELECTION = { at: 1000, process: "store-1", cause: "was killed", terms: [2, 3], successor: "store-2", gap: [1000, 1140] };
+const HEALTHY = { title: "The cluster has no problem", healthy: true, because: [], next: [] };
 
-function worldAt(now, incidents, { isLive = true, processes = [member("store-1")] } = {}) {
-  const kinds = { incidents: incidents.entries(), processes: processes.map((row) => [row.name, row]), nodes: [], pods: [] };
+function worldAt(now, incidents, { isLive = true, processes = [member("store-1")], diagnosis } = {}) {
+  const kinds = { incidents: incidents.entries(), processes: processes.map((row) => [row.name, row]), diagnosis: [["cluster", diagnosis]] };
   const rows = new Map(Object.entries(kinds).map(([kind, entries]) => [kind, new Map(entries)]));
   return { isLive, about: { isOwner: true }, now: () => now, rows: (kind) => rows.get(kind) ?? new Map() };
 }
@@ -41,9 +43,15 @@ test("an incident is news for a while only, and the past does not know how it en
   assert.deepEqual(words(during).slice(0, 2), ["The store's leader store-1 was killed; nobody leads yet", "no write for 100 ms"]);
 });
 
-test("a cluster with a paused process is not called healthy", () => {
-  const found = verdict(worldAt(0, [], { processes: [member("store-1"), member("store-2", { state: "paused" })] }));
-  assert.deepEqual(words(found), ["The cluster is degraded", "store-2 is paused"]);
+test("an outage that was not measured says so", () => {
+  assert.equal(words(latestNews(worldAt(3000, [{ ...ELECTION, gap: null }])))[1], "the time without writes was not measured");
+});
+
+test("the store's diagnosis outranks that of the objects", () => {
+  const diagnosis = { title: "The store has no majority", healthy: false, because: ["store-2 is paused"], next: [], outage: "Resume it." };
+  const world = worldAt(0, [], { diagnosis });
+  assert.deepEqual(words(headline(world, HEALTHY)), ["The store has no majority", "store-2 is paused"]);
+  assert.equal(banner(world), "Resume it.");
 });
 
 test("the timeline shows a kill as a kill, though the process already runs again", () => {
@@ -83,9 +91,11 @@ test("amounts have units, and pods short names", () => {
   assert.equal(shortName({ name: "web-57cc-487lw", labels: { "pod-template-hash": "57cc" } }), "web-…-487lw");
 });
 
-test("a cluster is not called healthy beside a problem of an application", () => {
-  const found = verdict(worldAt(0, []), [{ about: "service/web", says: "has no endpoints" }]);
-  assert.deepEqual([found.tone, ...words(found)], ["busy", "1 object has a problem", "service/web has no endpoints"]);
+test("nothing is called healthy without a diagnosis of that moment", () => {
+  const diagnosis = { outage: "" };
+  assert.equal(headline(worldAt(0, [], { diagnosis }), HEALTHY).tone, "ok");
+  assert.equal(headline(worldAt(0, [], { diagnosis }), null).tone, "done");
+  assert.equal(headline(worldAt(0, [], { diagnosis, isLive: false }), HEALTHY).tone, "done");
 });
 
 test("marks that would cover each other are one, and a failure stands for them", () => {

@@ -14,8 +14,9 @@ from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreClient, prefix_end
 from balsa_store.client import types as t
 from balsa_tools.commands.store import go_strings
-from balsa_tools.commands.store.guard import ALL_FOLLOWING, Guard
+from balsa_tools.commands.store.guard import Guard
 from balsa_tools.commands.store.output import answer, filled, pairs, show
+from balsa_tools.store_clients.kubernetes_keys import ALL_FOLLOWING
 
 
 async def put(store: StoreClient, args: Namespace, guard: Guard) -> None:

@@ -3,9 +3,10 @@
 import { follow, login } from "./connection.js";
 import { discover } from "./discovery.js";
 import { fetchDistant } from "./distant.js";
-import { element, nameCluster, setText } from "./dom.js";
+import { element, nameCluster, prose, setText } from "./dom.js";
+import { banner } from "./headline.js";
 import { showHelp } from "./help.js";
-import { latestNews } from "./news.js";
+import { latestNews } from "./incidents.js";
 import { Notice } from "./notice.js";
 import { Panel } from "./panel/panel.js";
 import { Sidebar } from "./sidebar.js";
@@ -16,20 +17,21 @@ import { ProcessesView } from "./views/processes.js";
 import { RaftView } from "./views/raft.js";
 import { ResourcesView } from "./views/resources.js";
 import { ServicesView } from "./views/services.js";
+import { StoreView } from "./views/store.js";
 import { TimelineView } from "./views/timeline.js";
-import { trouble } from "./trouble.js";
 import { World } from "./world.js";
 
 const TICK_MS = 1000;
 const NOTICE_MS = 10_000; // it covers a part of the view
 const VIEWS = {
   overview: { title: "Overview", icon: "pulse", key: "0", View: OverviewView },
-  cluster: { title: "Workloads", icon: "box", key: "1", View: ClusterView },
+  cluster: { title: "Workloads", icon: "box", key: "1", View: ClusterView, needsApi: true },
   processes: { title: "Processes", icon: "chip", key: "2", View: ProcessesView },
-  services: { title: "Services", icon: "network", key: "3", View: ServicesView },
+  services: { title: "Services", icon: "network", key: "3", View: ServicesView, needsApi: true },
   timeline: { title: "Timeline", icon: "clock", key: "4", View: TimelineView },
   raft: { title: "Raft", icon: "store", key: "6", View: RaftView },
-  resources: { title: "Resources", icon: "list", key: "5", View: ResourcesView }, // last, since the kinds stand below it
+  store: { title: "Store", icon: "key", key: "7", View: StoreView },
+  resources: { title: "Resources", icon: "list", key: "5", View: ResourcesView, needsApi: true }, // last, since the kinds stand below it
 };
 const RENAMED = new Map([["machine", "processes"]]); // for the links of earlier releases
 const CONNECTION = {
@@ -44,6 +46,7 @@ const bar = new TimeBar(world);
 const views = {};
 let view = null;
 let dismissed = 0; // the time of an incident whose notice was clicked away
+let bannerText = "";
 let opener = null; // gets the focus back when the panel closes
 
 const sidebar = new Sidebar(VIEWS, showHelp);
@@ -54,6 +57,8 @@ const connection = element("p.connection", { role: "status" });
 const who = element("span.who");
 const main = element("main", { id: "main", tabindex: "-1" });
 const panel = new Panel({ world, go, close: () => go() });
+
+const isOffered = (name) => Object.hasOwn(VIEWS, name) && !(VIEWS[name].needsApi && world.about.isStoreOnly);
 
 function decoded(part) {
   try {
@@ -66,7 +71,7 @@ function decoded(part) {
 function parse() {
   const [, given, kind, ns, object, tab] = location.hash.split("/").map(decoded);
   const name = RENAMED.get(given) ?? given;
-  return { name: Object.hasOwn(VIEWS, name) ? name : "overview", kind: kind || undefined, target: object ? { kind, ns: ns === "-" ? "" : ns, name: object, tab } : null };
+  return { name: isOffered(name) ? name : "overview", kind: kind || undefined, target: object ? { kind, ns: ns === "-" ? "" : ns, name: object, tab } : null };
 }
 
 /** To an object beside the present view; without one, the view alone, with the kind that it lists. */
@@ -106,12 +111,19 @@ function tellNews() {
   notice.show(news && news.at !== dismissed && world.now() - news.since < NOTICE_MS ? news : null);
 }
 
+function showBanner() {
+  const text = CONNECTION[document.body.dataset.connection] || banner(world);
+  if (text !== bannerText) connection.replaceChildren(...(text ? prose(text) : []));
+  bannerText = text;
+}
+
 function say(state) {
   document.body.dataset.connection = state;
-  setText(connection, CONNECTION[state] || trouble(world));
+  showBanner();
   if (state === "login") askForLink();
   if (state !== "live") return;
   document.body.toggleAttribute("data-store-only", Boolean(world.about.isStoreOnly));
+  if (view !== views[parse().name]) route(); // The address may name a view that this cluster lacks.
   if (world.about.cluster !== undefined) nameCluster(world.about.name ?? "");
   setText(who, [world.about.cluster, world.about.user].filter(Boolean).join(" · "));
 }
@@ -129,7 +141,7 @@ const KEYS = {
   "?": showHelp,
   t: () => bar.slider.focus(),
   l: () => world.live(),
-  ...Object.fromEntries(Object.entries(VIEWS).map(([name, { key }]) => [key, () => (location.hash = `#/${name}`)])),
+  ...Object.fromEntries(Object.entries(VIEWS).map(([name, { key }]) => [key, () => isOffered(name) && (location.hash = `#/${name}`)])),
 };
 
 document.addEventListener("keydown", (event) => {
@@ -143,6 +155,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 world.addEventListener("change", ({ detail }) => {
+  showBanner();
   view?.update?.(detail);
   panel.update(detail);
   if (detail) return;
@@ -171,10 +184,10 @@ async function start() {
   });
   fetchDistant(world);
   follow(world, say);
-  discover(world);
+  world.addEventListener("change", () => discover(world), { once: true }); // By then it is known whether there is an API.
   setInterval(() => {
     bar.draw();
-    if (document.body.dataset.connection === "live") setText(connection, trouble(world));
+    showBanner();
     if (document.hidden) return;
     tellNews();
     view.tick?.();

@@ -36,6 +36,12 @@ export function suggestion(text) {
   return node;
 }
 
+/** The nodes of a message in which commands stand between backticks. */
+export const prose = (text) => text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? suggestion(part) : part));
+
+/** A next step of `balsa why`, which is either a command or a sentence with commands in it. */
+export const nextStep = (text) => element("li", {}, text.includes("`") ? prose(text) : suggestion(text));
+
 export function svg(tag, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);

@@ -3,7 +3,7 @@
 import { element } from "./dom.js";
 
 const KEYS = [
-  ["0 … 6", "the views"], ["/", "to the filter"], ["↑ ↓ Enter", "through a list, and open"],
+  ["0 … 7", "the views"], ["/", "to the filter"], ["↑ ↓ Enter", "through a list, and open"],
   ["← →", "in a list: sort by another column"], ["T", "to the time, then ← → through it"],
   ["Esc", "leave the filter, close the object"], ["L", "back to the present"], ["?", "this help"],
 ];

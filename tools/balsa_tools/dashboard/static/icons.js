@@ -13,6 +13,7 @@ const PATHS = {
   list: "M9 6h11M9 12h11M9 18h11M4 6h1M4 12h1M4 18h1",
   store: "M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0",
   node: "M4 4h16v7H4zM4 13h16v7H4zM7.5 7.5h1M7.5 16.5h1",
+  key: `${circle(8, 15, 4)}M11 12l9-8M16 7.5l3 3`,
   crown: "M5 18L3 7l5.5 4L12 5l3.5 6L21 7l-2 11z",
   bolt: "M13 3L5 14h6l-1 7 8-11h-6z",
   check: "M5 12.5l4.5 4.5L19 7.5",

@@ -9,7 +9,7 @@ import { SINGULAR } from "./objects.js";
 const CONTROL = "controller-manager";
 const USER = "you and others";
 const ORDER = [USER, "apiserver", CONTROL, "scheduler", "cloud-controller-manager", "store"];
-const UNTOLD = ["gauges", "usage", "endpointslices"];
+const UNTOLD = ["gauges", "diagnosis", "usage", "endpointslices"];
 const MAX_NODE_LANES = 12;
 const CAUSE_MS = 30_000; // what lies further apart has nothing to do with each other
 const USERS = [

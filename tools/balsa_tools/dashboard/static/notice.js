@@ -1,6 +1,6 @@
 // A headline with its steps: the first line of the overview, and the notice of an incident over every other view.
 
-import { element } from "./dom.js";
+import { element, prose } from "./dom.js";
 import { clock } from "./format.js";
 import { icon } from "./icons.js";
 
@@ -17,10 +17,10 @@ export class Notice {
     this.node.hidden = !news;
     if (!news) return;
     this.node.dataset.tone = news.tone;
-    const steps = news.steps.map(([tone, text]) => element("li", { "data-tone": tone }, text));
+    const steps = news.steps.map(([tone, text]) => element("li", { "data-tone": tone }, prose(text)));
     this.node.replaceChildren(
       element("span.notice-sign", {}, icon(ICONS[news.tone])),
-      element("div", {}, element("h2", {}, news.title), element("ul", {}, news.at ? element("li", {}, clock(news.at)) : null, steps)),
+      element("div", {}, element("h2", {}, prose(news.title)), element("ul", {}, news.at ? element("li", {}, clock(news.at)) : null, steps)),
     );
   }
 }

@@ -2,7 +2,7 @@
 // back change by change, so every view shows that moment without knowing of it.
 
 const MAX_CHANGES = 50_000;
-const OF_MACHINE = ["processes", "gauges", "usage", "podusage", "pulse", "load", "incidents"]; // the journal has objects only
+const OF_MACHINE = ["processes", "gauges", "usage", "podusage", "pulse", "load", "incidents", "diagnosis"]; // the journal has objects only
 const MAX_TOUCHED = 2000; // more in one frame are a new picture
 
 export class World extends EventTarget {
@@ -20,7 +20,13 @@ export class World extends EventTarget {
   #frame = 0;
   #hasForgotten = false;
 
+  /** Whether the moment is before the first poll of the processes. */
+  get isUnrecorded() {
+    return !this.isLive && (this.moment < this.about.began || !this.#own("gauges").has("machine"));
+  }
+
   rows(kind) {
+    if (kind === "processes" && this.isUnrecorded) return new Map();
     return this.distant && !OF_MACHINE.includes(kind) ? this.distant.kinds.get(kind) ?? new Map() : this.#own(kind);
   }
 

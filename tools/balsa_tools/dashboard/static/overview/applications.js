@@ -2,7 +2,7 @@
 
 import { causeItem, finding } from "../causes.js";
 import { askJson } from "../connection.js";
-import { element, setText, suggestion } from "../dom.js";
+import { element, nextStep, prose, setText, suggestion } from "../dom.js";
 import { duration } from "../format.js";
 import { SINGULAR } from "../objects.js";
 
@@ -12,7 +12,7 @@ const MAX_SHOWN = 5;
 const OTHER_KINDS = { ingress: "ingresses.networking.k8s.io", persistentvolumeclaim: "persistentvolumeclaims" };
 
 export class Applications {
-  found = null; // { problems, remarks, urls }
+  found = null; // { headline, problems, remarks, urls }
   askAt = 0;
   ages = []; // of the problems that are shown: [element, since]
 
@@ -23,11 +23,6 @@ export class Applications {
     this.checked = element("span.muted.note");
     this.links = element("section.card.links", { "aria-label": "Applications" });
     this.node = element("div.applications", { hidden: true }, this.wrong, this.links);
-  }
-
-  /** They are those of the present, so the past shows none. */
-  get problems() {
-    return (this.world.isLive && this.found?.problems) || [];
   }
 
   tick() {
@@ -44,7 +39,9 @@ export class Applications {
   async #ask() {
     const began = performance.now();
     this.askAt = Infinity;
-    const found = await askJson("applications").catch((error) => ({ problems: [], remarks: [error.message], urls: [] }));
+    const found = await askJson("applications").catch((error) => ({
+      headline: { title: "The objects were not diagnosed", healthy: null, because: [error.message] }, problems: [], remarks: [], urls: [],
+    }));
     const tookMs = performance.now() - began; // a large cluster is asked less often
     this.askAt = performance.now() + Math.min(REFRESH_MS + 20 * tookMs, Math.max(MAX_REFRESH_MS, 2 * tookMs));
     this.askedAt = began;
@@ -62,11 +59,11 @@ export class Applications {
       element("header", {}, element("h2", {}, "What is wrong"), this.checked),
       problems.slice(0, MAX_SHOWN).map((each) => element("ul.causes", {}, causeItem(each, () => [this.#link(each), this.#age(each)]))),
       more > 0 ? element("p.muted", {}, `and ${more} more, which `, suggestion("balsa why"), " lists") : null,
-      steps.length ? [element("h3", {}, "What to do"), element("ul.steps", {}, steps.map((step) => element("li", {}, suggestion(step))))] : null));
+      steps.length ? [element("h3", {}, "What to do"), element("ul.steps", {}, steps.map(nextStep))] : null));
     const item = (each) => element("li", {}, element("span.muted", {}, this.#link(each)), finding(each));
     this.links.replaceChildren(element("div", {},
       element("header", {}, element("h2", {}, "Applications"), urls.length ? element("span.muted.note", {}, "tried every 30 s") : null),
-      element("ul.urls", {}, urls.map(item)), remarks.map((text) => element("p.muted.note", {}, text))));
+      element("ul.urls", {}, urls.map(item)), remarks.map((text) => element("p.muted.note", {}, prose(text)))));
   }
 
   #age({ since }) {

@@ -3,7 +3,7 @@
 import { Chart } from "../chart.js";
 import { element } from "../dom.js";
 import { compact, milliseconds } from "../format.js";
-import { endOf, gapText, incidentsUntil } from "../news.js";
+import { endOf, gapText, incidentsUntil } from "../incidents.js";
 
 const LENGTHS = [[60_000, "Last minute"], [300_000, "Last 5 minutes"], [600_000, "Last 10 minutes"]];
 const SHORTEST_MS = 15_000; // a page that was just opened has little to show

@@ -3,7 +3,7 @@
 import { element, keyed, setPill, setText } from "../dom.js";
 import { number, size, sortable } from "../format.js";
 import { icon } from "../icons.js";
-import { freshIncidents } from "../news.js";
+import { freshIncidents } from "../incidents.js";
 import { newestIndex, stateText, timeLeft } from "../processes.js";
 import { fillSignalButtons, signal, signalButtons } from "../signals.js";
 
@@ -50,7 +50,9 @@ export class Members {
     else setPill(this.term, "done", `term ${term}`);
     const revision = logs.length ? ` · revision ${number(Math.max(...logs.map((log) => log.revision)))} · ${size(logs[0].size)}` : "";
     const listed = members.filter((row) => row.state !== "stopped").length; // the others were removed
-    setText(this.summary, listed ? `${logs.length} of ${listed} answer, quorum ${Math.floor(listed / 2) + 1}${revision}` : "");
+    const led = logs.filter((log) => log.knowsLeader).length;
+    const nothing = this.world.isUnrecorded ? "Not recorded" : "";
+    setText(this.summary, listed ? `${led} of ${listed} know a leader, quorum ${Math.floor(listed / 2) + 1}${revision}` : nothing);
     this.kill.hidden = !this.world.about.isOwner;
     this.kill.disabled = !this.leader?.pid || !this.world.isLive;
   }

@@ -2,7 +2,7 @@
 
 import { causeItem, finding } from "../causes.js";
 import { askJson } from "../connection.js";
-import { dot, element, pill, suggestion } from "../dom.js";
+import { dot, element, nextStep, pill } from "../dom.js";
 import { health, pointsByService } from "../endpoints.js";
 import { ownerTree, SINGULAR } from "../objects.js";
 import { readObject } from "../reading.js";
@@ -68,7 +68,7 @@ export class Overview {
     if (!this.why.querySelector(".cause")) this.why.replaceChildren(element("p.muted", {}, "Looking for causes …"));
     try {
       const cause = await askJson(`why?${query}`);
-      const steps = (cause.next ?? []).map((step) => element("li", {}, suggestion(step)));
+      const steps = (cause.next ?? []).map(nextStep);
       this.why.replaceChildren(
         element("h3", {}, "Why"), element("ul.causes", {}, causeItem(cause)),
         ...(cause.urls ?? []).map((each) => element("p", {}, "It ", finding(each))),

@@ -3,7 +3,8 @@
 
 import { element, setText, suggestion } from "../dom.js";
 import { number } from "../format.js";
-import { latestNews, verdict } from "../news.js";
+import { headline } from "../headline.js";
+import { latestNews } from "../incidents.js";
 import { Notice } from "../notice.js";
 import { Applications } from "../overview/applications.js";
 import { Charts } from "../overview/charts.js";
@@ -13,7 +14,7 @@ import { Nodes } from "../overview/nodes.js";
 import { Parts } from "../overview/parts.js";
 
 const COUNTS = [["ok", "pods running"], ["busy", "on their way"], ["bad", "failing"]];
-const OF_PROCESSES = ["processes", "gauges", "incidents"];
+const OF_PROCESSES = ["processes", "gauges", "incidents", "diagnosis"];
 
 export class OverviewView {
   tellsNews = true;
@@ -66,7 +67,8 @@ export class OverviewView {
   }
 
   #drawProcesses() {
-    this.notice.show(latestNews(this.world) ?? verdict(this.world, this.applications.problems));
+    const news = this.world.states.processes?.state === "broken" ? null : latestNews(this.world); // Without the supervisor, its story is outdated.
+    this.notice.show(headline(this.world, this.applications.found?.headline, news));
     this.machines.draw();
     this.members.draw();
     this.parts.draw();

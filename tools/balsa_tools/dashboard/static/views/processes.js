@@ -38,8 +38,7 @@ export class ProcessesView {
     if (changes && !changes.some(({ kind }) => kind === "processes" || kind === "gauges")) return;
     const rows = [...this.world.rows("processes").values()];
     const gauges = this.world.rows("gauges").get("machine") ?? {};
-    const isUnknown = !this.world.isLive && this.world.moment < this.world.about.began;
-    setText(this.problem, isUnknown ? "Processes are known only since the dashboard started; this is their first state." : this.world.states.processes?.message);
+    setText(this.problem, this.world.isUnrecorded ? "Not recorded: processes are recorded only while a dashboard page is open." : "");
     this.#showStore(rows.filter((row) => row.component === "store"), gauges);
     keyed(this.processes, rows, (row) => row.name, (row) => this.#makeProcess(row), (line, row) => this.#fillProcess(line, row, gauges[row.name]));
     const memory = rows.reduce((sum, row) => sum + (gauges[row.name]?.memory ?? 0), 0);
@@ -50,7 +49,7 @@ export class ProcessesView {
     const logs = members.map((row) => gauges[row.name]?.log).filter(Boolean);
     const newest = newestIndex(logs);
     const leader = members.find((row) => row.role === "leader")?.name ?? "No member";
-    const text = `${leader} leads. ${logs.length} of ${members.length} members answer; ${Math.floor(members.length / 2) + 1} have to.`;
+    const text = `${leader} leads. ${logs.filter((log) => log.knowsLeader).length} of ${members.length} members know a leader; ${Math.floor(members.length / 2) + 1} have to.`;
     setText(this.summary, members.length ? text : "");
     keyed(this.store, members, (row) => row.name, (row) => this.#line(row, MEMBER, 1), (tr, row) => {
       const log = gauges[row.name]?.log;

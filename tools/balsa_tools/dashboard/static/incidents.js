@@ -1,6 +1,6 @@
-// Incidents in words, and the one sentence about the whole cluster. Pure.
+// Puts the incidents that the server has observed into words. Pure.
 
-import { milliseconds, plural } from "./format.js";
+import { milliseconds } from "./format.js";
 import { stateText } from "./processes.js";
 
 const TOGETHER_MS = 3000; // incidents so close are one story
@@ -21,9 +21,10 @@ export function freshIncidents(world) {
   return incidentsUntil(world, now).filter((each) => now - endOf(each) < FRESH_MS);
 }
 
-/** "no write for 140 ms"; empty where nothing was measured. Who may only look has a probe that reads. */
+/** "no write for 140 ms"; empty for an incident without an outage. Who may only look has a probe that reads. */
 export function gapText({ gap, component }, isOwner) {
   const ofStore = isOwner ? "write" : "read";
+  if (gap === null) return `the time without ${ofStore}s was not measured`;
   return gap ? `no ${component === "apiserver" ? "answer from the API" : ofStore} for ${milliseconds(gap[1] - gap[0])}` : "";
 }
 
@@ -32,7 +33,7 @@ export function tell(incident, row, isOwner) {
   const { process, cause, terms, successor } = incident;
   const isWell = stateText(row) === "running";
   const state = isWell ? ["ok", `${process} runs again${row.role === "active" ? "" : ` as ${row.role}`}`] : ["bad", `${process} is still ${stateText(row)}`];
-  const gap = incident.gap ? [["bad", gapText(incident, isOwner)]] : [];
+  const gap = incident.gap !== undefined ? [["bad", gapText(incident, isOwner)]] : [];
   if (!terms) return { tone: isWell ? "busy" : "bad", title: `${process} ${cause}`, steps: [...gap, state] };
   const fall = cause ? `The store's leader ${process} ${cause}` : `${process} has lost the lead of the store`;
   const fate = cause ? [state] : [];
@@ -50,27 +51,4 @@ export function latestNews(world) {
   const incident = fresh.find((each) => each.terms && fresh[0].at - endOf(each) < TOGETHER_MS) ?? fresh[0];
   if (!incident) return null;
   return { ...tell(incident, world.rows("processes").get(incident.process), world.about.isOwner), at: incident.at, since: endOf(incident) };
-}
-
-/** The cluster's state when nothing is news: { tone, title, steps }. `problems` are those of `balsa why`. */
-export function verdict(world, problems = []) {
-  const processes = [...world.rows("processes").values()];
-  const nodes = [...world.rows("nodes").values()];
-  if (!processes.length) return { tone: "done", title: "Looking at the cluster …", steps: [] };
-  const machines = world.rows("gauges").get("servers")?.machines ?? [];
-  const faults = [
-    ...machines.filter((each) => each.state !== "up").map((each) => `${each.name} ${each.state}`),
-    ...processes.filter((row) => row.state !== "stopped" && stateText(row) !== "running").map((row) => `${row.name} is ${stateText(row)}`),
-    ...nodes.filter((row) => row.tone === "bad").map((row) => `${row.name} is ${row.state}`),
-  ];
-  if (faults.length) return { tone: "bad", title: "The cluster is degraded", steps: faults.slice(0, 3).map((text) => ["bad", text]) };
-  const pods = { ok: 0, busy: 0, bad: 0, done: 0 };
-  for (const { tone } of world.rows("pods").values()) pods[tone]++;
-  const told = (tone) => problems.slice(0, 2).map(({ about, says }) => [tone, `${about} ${says}`]);
-  if (pods.bad) return { tone: "bad", title: `${plural(pods.bad, "pod")} ${pods.bad === 1 ? "is" : "are"} failing`, steps: told("bad") };
-  if (pods.busy) return { tone: "busy", title: `${plural(pods.busy, "pod")} ${pods.busy === 1 ? "is" : "are"} not ready`, steps: told("busy") };
-  if (problems.length) return { tone: "busy", title: `${plural(problems.length, "object")} ${problems.length === 1 ? "has" : "have"} a problem`, steps: told("busy") };
-  const running = processes.filter((row) => row.state === "running").length;
-  const steps = [`${running} processes run`, ...(nodes.length ? [`${plural(nodes.length, "node")} ready`] : [])];
-  return { tone: "ok", title: "The cluster is healthy", steps: steps.map((text) => ["ok", text]) };
 }

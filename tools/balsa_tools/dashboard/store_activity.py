@@ -1,0 +1,106 @@
+"""The clients, watches, locks and leases of the dashboard's Store view, as `balsa store` finds them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TypeVar
+
+from balsa_base.program import client_faults
+from balsa_launcher.errors import ClusterError
+from balsa_store.client import StoreClient
+from balsa_store.client import request_text as text
+from balsa_store.client.live_clients import LeaseState, LockState, WatchState
+from balsa_store.client.request_record import Client
+from balsa_tools.dashboard.board import Row
+from balsa_tools.dashboard.store_keys import lease_text
+from balsa_tools.store_clients import activity, kubernetes_keys
+
+MAX_ROWS = 100  # of each table
+_T = TypeVar("_T")
+
+
+async def read(store: StoreClient, kubernetes_prefix: str) -> Row:
+    """Return the four tables, and why members are missing from them. Raises ClusterError if all are."""
+    activities, reading, view = await activity.read(store)
+    if len(view.failures) == len(store.endpoints):
+        raise ClusterError(f"cannot ask the store about its clients: {next(iter(view.failures.values()))}")
+    watches = [each for each in view.watches if not each.client.is_balsa]
+    watches.sort(key=lambda each: (not each.is_compacted, -each.behind, each.key))
+    leases = sorted(filter(partial(_is_of_user, kubernetes_prefix), view.leases), key=lambda each: each.id)
+    locks = [each for each in view.locks if _is_of_user(kubernetes_prefix, each.holder)]
+    return {
+        "clients": _table(activities, _client),
+        "watches": _table(watches, _watch),
+        "locks": _table(locks, _lock),
+        "leases": _table(leases, _lease),
+        "failures": reading.failures | view.failures,
+        "isTruncated": view.is_truncated,
+    }
+
+
+def _is_of_user(kubernetes_prefix: str, lease: LeaseState) -> bool:
+    if lease.owner is not None and lease.owner.is_balsa:
+        return False
+    return not any(kubernetes_keys.includes(kubernetes_prefix, each.key) for each in lease.keys)
+
+
+def _table(items: Sequence[_T], row: Callable[[_T], Row]) -> Row:
+    return {"rows": [row(each) for each in items[:MAX_ROWS]], "total": len(items)}
+
+
+def _client(found: activity.Activity) -> Row:
+    return {
+        "client": text.client(found.client),
+        "target": _target(found.client),
+        "user": text.printable(found.client.user),
+        "members": text.printable(", ".join(found.members)),
+        "rate": found.requests_per_s,
+        "p99": None if found.p99_s is None else found.p99_s * 1000,
+        "failures": found.failures,
+    }
+
+
+def _target(client: Client) -> str:
+    """Return the word by which a fault names this client, or "" if there is none."""
+    if client.pod:
+        return f"{client_faults.POD}/{client.pod}"
+    if client.pid:
+        return str(client.pid)
+    return f"{client_faults.USER}/{client.user}" if client.user else ""
+
+
+def _watch(watch: WatchState) -> Row:
+    return {
+        "client": text.client(watch.client),
+        "member": text.printable(watch.member),
+        "keys": text.key_range(watch.key, watch.range_end),
+        "revision": watch.sent_revision,
+        "behind": watch.behind,
+        "isLagging": watch.is_lagging,
+        "isCompacted": watch.is_compacted,
+    }
+
+
+def _lock(lock: LockState) -> Row:
+    return {
+        "name": text.key_range(lock.name),
+        "holder": _owner(lock.holder),
+        "remaining": lock.holder.remaining_s,
+        "waiters": [_owner(each) for each in lock.waiters],
+    }
+
+
+def _lease(lease: LeaseState) -> Row:
+    return {
+        "id": lease_text(lease.id),
+        "owner": _owner(lease),
+        "ttl": lease.ttl_s,
+        "remaining": lease.remaining_s,
+        "keys": [text.key_range(each.key) for each in lease.keys],
+        "keyCount": lease.key_count,
+    }
+
+
+def _owner(lease: LeaseState) -> str:
+    return text.client(lease.owner) if lease.owner else "(unknown)"
