@@ -69,7 +69,8 @@ class Networking:
 
     async def pod_starts(self, pod: Object, sandbox_id: str) -> None:
         """Prepare for the connections of a pod that has its address but no containers yet."""
-        self._pod_notes.add(sandbox_id, pod, await self._network.allocated())
+        if isinstance(self._network, NetnsNetwork):  # Only its connections are relayed.
+            self._pod_notes.add(sandbox_id, pod, await self._network.allocated())
         await self.policies.pod_starts(pod, sandbox_id)
 
     async def start_proxy(self) -> None:
