@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from argparse import Namespace
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -131,7 +132,7 @@ def _print_changes(args: Namespace, changes: Sequence[KeyChange], with_key: bool
             output.print_document(documents.change(change), args.write_out, is_record=True)
     elif changes:
         output.print_table([_change_row(change, with_key) for change in changes], gap="  ")
-    print(end="", flush=True)
+    sys.stdout.flush()
 
 
 def _change_row(change: KeyChange, with_key: bool) -> list[str]:
