@@ -102,6 +102,7 @@ class Request(msgspec.Struct, frozen=True):
     watch: int = 0  # a number that a watch's creation and end share, unique within the member's process
     fault: str = ""  # the kind of the fault that has struck this request
     is_truncated: bool = False  # true if the entry was too long, so that its keys or operations were cut
+    omitted: int = 0  # how many Ranges of this connection a busy member has left out before this one
 
 
 # -- the form in a member's files and answers --
@@ -132,6 +133,7 @@ class Row(msgspec.Struct, array_like=True, gc=False):
     watch: int = 0
     is_truncated: bool = False
     renewals: tuple[tuple[int, int], ...] = ()  # leases and their TTLs
+    omitted: int = 0
 
     def requests(self, member: str) -> list[Request]:
         request = Request(
@@ -149,6 +151,7 @@ class Row(msgspec.Struct, array_like=True, gc=False):
             self.watch,
             self.fault,
             self.is_truncated,
+            self.omitted,
         )
         if not self.renewals:
             return [request]

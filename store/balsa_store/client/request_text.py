@@ -48,6 +48,8 @@ def outcome(request: Request) -> str:
     text = printable(request.outcome)
     if not request.is_answered:
         text += "; the client got no reply" if request.outcome == OK else "; no reply"
+    if request.omitted:
+        text += f" (after {request.omitted} reads that were only counted)"
     return f"{text} (fault: {request.fault})" if request.fault else text
 
 

@@ -35,6 +35,7 @@ from balsa_store.watch.stream import WatchResponse
 ClientWatches: TypeAlias = Any
 
 MAX_LEASE_OWNERS = 20_000
+_SLOW_READ_S = 0.05  # A read that takes this long is recorded under any load.
 _MAX_TEXT = 256  # characters of a user's name or of an error's message
 _KUBERNETES_PREFIX = b"/registry/"
 _TAKE_A_LEASE = frozenset({"LeaseGrant", "Lock", "Campaign"})
@@ -133,6 +134,8 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         self._certificate_user = client.user
         self._encoded_client = encoded(client)
         self._service: StoreService | None = None
+        self._omits_until = 0.0
+        self._omitted_reads = 0
 
     # -- requests --
 
@@ -163,9 +166,12 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         # Most requests are a plain Range, Put or Txn, which take the shortest way and get the shortest row.
         kind = type(response) if exchange is None and not self.fault and self.awaits(number) else None
         if kind is kv.RangeResponse:
-            part = self.reads_part
-            operations = (of_range(request, response),)
-        elif kind is kv.PutResponse:
+            if began < self._omits_until and time.time() - began < _SLOW_READ_S:
+                self._omitted_reads += 1
+            else:
+                self._record_range(recorder, began, client, request, response)
+            return response
+        if kind is kv.PutResponse:
             part = self._writes_part
             operations = (of_put(request),)
         elif kind is kv.TxnResponse and response.succeeded:
@@ -181,6 +187,22 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
             return response
         recorder.add(part, (time.time(), began, client, method, operations, response.revision))
         return response
+
+    def _record_range(
+        self,
+        recorder: Recorder,
+        began: float,
+        client: msgspec.Raw,
+        request: kv.RangeRequest,
+        response: kv.RangeResponse,
+    ) -> None:
+        now = time.time()
+        row: Fields = now, began, client, "Range", (of_range(request, response),), response.revision
+        if self._omitted_reads:
+            row += r.OK, True, "", 0, 0, 0, False, (), self._omitted_reads
+        recorder.add(self.reads_part, row)
+        self._omits_until = recorder.count_reads(now, 1 + self._omitted_reads)
+        self._omitted_reads = 0
 
     def renewed(self, service: StoreService, results: list[LeaseResult]) -> None:
         """Record the renewals that a LeaseKeepAlive stream is about to answer."""

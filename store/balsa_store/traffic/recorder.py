@@ -3,12 +3,17 @@
 The record has three parts with their own limits, so that neither Kubernetes nor a flood of reads evicts a user's
 writes. Rows wait in memory for at most `_FLUSH_S`. A user's write is in the file before its reply leaves, unless
 the files were written within the last `_FLUSH_S`. So a kill loses only the last moments of a burst.
+
+Recording every read would cost a saturated member more than a twentieth of its throughput. Above
+`MAX_COMPLETE_READS_PER_S`, a connection's quick and successful Ranges are therefore only counted, except for one in
+each `_SAMPLE_S`. This does not happen while somebody reads the record.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Iterator, Sequence
 from itertools import count, islice
@@ -29,6 +34,10 @@ MAX_ROW_BYTES = 16 * 1024
 _MAX_BLOCK_BYTES = SEGMENT_BYTES // 8
 _MAX_WAITING_ROWS = 200  # in one part
 _FLUSH_S = 0.05
+MAX_COMPLETE_READS_PER_S = 2000
+_SAMPLE_S = 0.1
+_RATE_WINDOW_S = 0.5
+_DEMAND_S = 10.0  # All reads are recorded for this long after somebody has asked for them.
 _OPERATIONS_AT = r.Row.__struct_fields__.index("operations")
 _TRUNCATED_AT = r.Row.__struct_fields__.index("is_truncated")
 
@@ -57,6 +66,10 @@ class Recorder:
         self._flushed_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._is_logged = is_logged()
+        self._reads = 0
+        self._reads_since = 0.0
+        self._is_sampling = False
+        self._demanded_until = math.inf if self._is_logged else 0.0
 
     def add(self, part: str, row: Fields) -> None:
         rows = self._waiting[part]
@@ -65,6 +78,15 @@ class Recorder:
             self.flush()
         elif self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_FLUSH_S, self.flush)
+
+    def count_reads(self, now: float, reads: int) -> float:
+        """Count a connection's Ranges, and return until when it may omit further ones from the record."""
+        self._reads += reads
+        if not 0 <= (elapsed_s := now - self._reads_since) < _RATE_WINDOW_S:
+            self._is_sampling = self._reads > MAX_COMPLETE_READS_PER_S * abs(elapsed_s)
+            self._reads = 0
+            self._reads_since = now
+        return now + _SAMPLE_S if self._is_sampling and now > self._demanded_until else 0.0
 
     def flush(self) -> int:
         """Write the waiting rows, and return a stamp that separates all earlier rows from all later ones."""
@@ -91,6 +113,8 @@ class Recorder:
 
     def read(self, query: r.Query) -> r.Page:
         now = self.flush()
+        if r.READS in query.after:
+            self._demanded_until = max(self._demanded_until, time.time() + _DEMAND_S)
         until = min(query.until or now, now)
         parts = {
             part: files.read(query.after[part], until)

@@ -15,7 +15,7 @@ from balsa_store.client.login import Login
 from balsa_store.client.record_reader import Cursor
 from balsa_store.client.types import DeleteOp, PutOp, RangeOp
 from balsa_store.member import flags
-from balsa_store.traffic import recorder
+from balsa_store.traffic import connection, recorder
 from balsa_store.traffic.record_files import SEGMENT_BYTES
 from tests.store.api.grpc.peer import Peer, framed
 from tests.store.members import running_cluster
@@ -161,6 +161,27 @@ async def test_neither_balsa_nor_reads_evict_a_users_writes(store):
     assert {gap.part for gap in reading.gaps} == {r.READS, r.BALSA}
     assert reading.requests[0].operations[0].key == b"mine"
     assert [request.operations[0].key for request in await store.recorded("Put")] == [b"mine"]
+
+
+async def test_a_flood_of_reads_is_counted_until_somebody_reads_the_record(store, monkeypatch):
+    clock = SimpleNamespace(time=lambda: 2e9 + asyncio.get_running_loop().time())
+    for module in (recorder, connection):
+        monkeypatch.setattr(module, "time", clock)
+    monkeypatch.setattr(recorder, "MAX_COMPLETE_READS_PER_S", 50)
+
+    async def flood(key):
+        await asyncio.sleep(0.2)
+        for _ in range(200):
+            await store.peer.call("Range", key=key)
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(0.2)
+        await store.peer.call("Range", key=key)
+        return [request for request in await store.recorded("Range") if request.operations[0].key == key]
+
+    sampled = await flood(b"unseen")
+    assert len(sampled) < 100
+    assert sum(1 + request.omitted for request in sampled) == 201
+    assert len(await flood(b"seen")) == 201
 
 
 async def test_requests_succeed_while_the_record_cannot_be_written(store):

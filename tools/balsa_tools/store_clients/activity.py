@@ -76,7 +76,7 @@ def summed(view: LiveView, requests: Sequence[r.Request], began_s: float, now_s:
             and request.time_s + request.duration_s >= began_s
         ):
             activity = of(request.client, request.time_s)
-            activity.requests += 1
+            activity.requests += 1 + request.omitted
             activity.failures += has_failed(request.outcome, request.is_answered)
             if request.method not in _UNTIMED:
                 durations_s.setdefault(id(activity), []).append(request.duration_s)

@@ -34,6 +34,7 @@ def request(entry: r.Request) -> Document:
         watch=entry.watch,
         fault=entry.fault,
         truncated=entry.is_truncated,
+        omitted=entry.omitted,
     )
 
 
