@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import groupby
 
 import msgspec
 
@@ -18,6 +19,7 @@ from balsa_store.mvcc.query import in_range
 MAX_OUTBOX_EVENTS = 4096  # per stream; beyond this, watchers become unsynced
 MAX_OUTBOX_BYTES = 8 * 1024 * 1024
 EVENT_OVERHEAD_BYTES = 128
+MAX_RESPONSE_BYTES = 4 * 1024 * 1024 - 1024  # gRPC's clients refuse a longer message by default
 _MAX_OUTBOX_RESPONSES = 2 * MAX_OUTBOX_EVENTS  # beyond this, the client's requests wait
 
 
@@ -137,11 +139,16 @@ class WatchStream:
         return len(self._outbox) < _MAX_OUTBOX_RESPONSES
 
     def put(self, response: WatchResponse) -> None:
-        self._outbox.append(response)
-        if response.batch is not None:
-            self._events += len(response.batch.events)
-            self._size_bytes += response.batch.size_bytes
-        if len(self._outbox) == 1:
+        was_idle = not self._outbox
+        batch = response.batch
+        if batch is not None and batch.size_bytes > MAX_RESPONSE_BYTES:
+            self._outbox += _split(response, batch)
+        else:
+            self._outbox.append(response)
+        if batch is not None:
+            self._events += len(batch.events)
+            self._size_bytes += batch.size_bytes
+        if was_idle:
             self._on_ready()
 
     def wake(self) -> None:
@@ -162,6 +169,25 @@ class WatchStream:
         return taken
 
 
+def _split(response: WatchResponse, batch: Batch) -> list[WatchResponse]:
+    """Divide a long response between revisions. A client may rely on getting each revision's events together."""
+    if batch.events[0].record.mod_revision == batch.events[-1].record.mod_revision:
+        return [response]  # Its watchers keep sharing the batch and its encoding.
+    parts: list[Batch] = []
+    for _, events in groupby(batch.events, lambda event: event.record.mod_revision):
+        revision = make_batch(list(events), batch.prev_kv)
+        if parts and parts[-1].size_bytes + revision.size_bytes <= MAX_RESPONSE_BYTES:
+            extend_batch(parts[-1], revision.events)
+        else:
+            parts.append(revision)
+    # A client may resume after a response's revision, so only the last part has the whole response's.
+    revisions = [*(part.events[-1].record.mod_revision for part in parts[:-1]), response.revision]
+    return [
+        WatchResponse(response.watch_id, revision, part, may_fragment=response.may_fragment)
+        for revision, part in zip(revisions, parts, strict=True)
+    ]
+
+
 def make_batch(events: list[Event], prev_kv: bool) -> Batch:
     return Batch(events, prev_kv, _size_bytes(events, prev_kv))
 
@@ -176,5 +202,5 @@ def _size_bytes(events: list[Event], prev_kv: bool) -> int:
     for event in events:
         size += len(event.record.key) + len(event.record.value)
         if prev_kv and event.prev is not None:
-            size += event.prev.value_bytes
+            size += len(event.record.key) + event.prev.value_bytes
     return size

@@ -79,7 +79,7 @@ def test_a_watcher_of_the_future_gets_its_part_of_a_batch(bench, start, expected
     ("bound", "room", "has_room"), [("EVENTS", 0, 0), ("EVENTS", 1, 1), ("BYTES", 0, 0), ("BYTES", 1, 1)]
 )
 def test_an_outbox_is_full_at_either_bound(bench, monkeypatch, bound, room, has_room, prev_kv):
-    used = 1 if bound == "EVENTS" else 2 + EVENT_OVERHEAD_BYTES + prev_kv
+    used = 1 if bound == "EVENTS" else 2 + EVENT_OVERHEAD_BYTES + 2 * prev_kv
     monkeypatch.setattr(stream_module, f"MAX_OUTBOX_{bound}", used + room)
     stream = watch(bench, Spec(b"a", prev_kv=prev_kv))
     for _ in range(2):

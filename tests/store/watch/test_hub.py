@@ -499,3 +499,17 @@ def test_a_watcher_that_has_ended_is_not_withheld(bench: Bench) -> None:
     bench.put(b"a")
     assert not bench.stream.withheld
     assert told(bench.drain()) == ["created", "created"]
+
+
+@pytest.mark.parametrize("prev_kv", [False, True])
+def test_a_response_fits_into_a_grpc_message_unless_one_revision_does_not(monkeypatch, prev_kv) -> None:
+    monkeypatch.setattr(stream_module, "MAX_RESPONSE_BYTES", 3 * (stream_module.EVENT_OVERHEAD_BYTES + 4))
+    bench = Bench()
+    for keys in ("a", "a", "ab", "abcde", "a", "a", "z"):
+        bench.put(*(key.encode() for key in keys))
+    bench.hub.create(bench.stream, Spec(b"a", b"y", prev_kv), 2, False, 0, False)
+    bench.hub.sync(bench.stream)
+    responses = [response for response in bench.drain() if response.batch]
+    revisions = [[event.record.mod_revision for event in response.batch.events] for response in responses]
+    assert revisions == [[2, 3], [4, 4], [5] * 5, [6, 7]]
+    assert [response.revision for response in responses] == [3, 4, 5, 8]
