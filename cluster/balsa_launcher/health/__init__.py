@@ -174,9 +174,13 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
         """
         status: int = 0
         try:
-            client.request("GET", f"{members[name]}/livez", context, timeout_s=ETCD_TIMEOUT_S)
+            client.request(
+                "GET", f"{members[name]}/livez?exclude=serializable_read", context, timeout_s=ETCD_TIMEOUT_S
+            )
             status = HTTPStatus.SERVICE_UNAVAILABLE
-            status = client.request("GET", f"{members[name]}/readyz", context, timeout_s=ETCD_TIMEOUT_S)[0]
+            status = client.request(
+                "GET", f"{members[name]}/readyz?exclude=non_learner", context, timeout_s=ETCD_TIMEOUT_S
+            )[0]
         except client.FAILURES as error:
             skews.extend(f"{name} {each}" for each in filter(None, [other_servers.clock_skew(error)]))
         return status

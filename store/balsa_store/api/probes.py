@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from urllib.parse import parse_qs
 
 import orjson
@@ -11,9 +12,11 @@ from balsa_store.api.http.server import Response
 from balsa_store.api.metrics import Metrics
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import RangeRequest
+from balsa_store.raft.interface import Role
 from balsa_store.service.service import VERSION, StoreService
 
 Probe = Callable[[bytes], Awaitable[Response]]  # the argument is the URL's query
+Check = Callable[[], Awaitable[str | None]]  # it returns why it fails
 
 HEALTH_KEY = b"health"
 
@@ -25,11 +28,20 @@ class Probes:
         self._probes: dict[bytes, Probe] = {
             b"/version": self._version,
             b"/health": self._health,
-            b"/livez": self._live,
-            b"/healthz": self._live,
-            b"/readyz": self._ready,
+            b"/healthz": partial(_run_checks, {}),
             b"/metrics": self._show_metrics,
         }
+        live: dict[str, Check] = {"serializable_read": partial(self._unreadable, serializable=True)}
+        ready: dict[str, Check] = {
+            "data_corruption": self._corrupt,
+            **live,
+            "linearizable_read": self._unreadable,
+            "non_learner": self._learner,
+        }
+        for path, checks in (("/livez", live), ("/readyz", ready)):
+            self._probes[path.encode()] = partial(_run_checks, checks)
+            for name, check in checks.items():
+                self._probes[f"{path}/{name}".encode()] = partial(_run_checks, {name: check})
 
     def find(self, path: bytes) -> Probe | None:
         return self._probes.get(path)
@@ -64,15 +76,23 @@ class Probes:
             return f"RANGE ERROR:{error}"
         return None
 
-    async def _live(self, _: bytes) -> Response:
-        return Response(200, b"ok\n", "text/plain")
+    async def _corrupt(self) -> str | None:
+        return "alarm activated: CORRUPT" if self._service.machine.has_alarm("CORRUPT") else None
 
-    async def _ready(self, query: bytes) -> Response:
-        """Report the member as ready if a linearizable read succeeds. That works under NOSPACE, but not under
-        CORRUPT.
-        """
-        reason = await self._unreadable()
-        return Response(503, f"{reason}\n".encode(), "text/plain") if reason else await self._live(query)
+    async def _learner(self) -> str | None:
+        return "not supported for learner" if self._service.engine.status().role is Role.LEARNER else None
 
     async def _show_metrics(self, _: bytes) -> Response:
         return Response(200, self._metrics.render(), "text/plain; version=0.0.4; charset=utf-8")
+
+
+async def _run_checks(checks: Mapping[str, Check], query: bytes) -> Response:
+    """Answer as etcd's /livez and /readyz do. `exclude=NAME` leaves a check out, and `verbose` lists them all."""
+    asked = parse_qs(query.decode("latin-1"), keep_blank_values=True)
+    failures = {name: await check() for name, check in checks.items() if name not in asked.get("exclude", ())}
+    lines = "".join(
+        f"[-]{name} failed: {why}\n" if why else f"[+]{name} ok\n" for name, why in failures.items()
+    )
+    if any(failures.values()):
+        return Response(503, f"{lines}\n".encode(), "text/plain")
+    return Response(200, f"{lines if 'verbose' in asked else ''}ok\n".encode(), "text/plain")

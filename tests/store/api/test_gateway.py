@@ -9,6 +9,7 @@ import ssl
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ import pytest
 from balsa_base.transport.http_connection import Connection, LineStream, Response
 from balsa_store.client import NoSpace, StoreClient, StoreError, Unavailable
 from balsa_store.client.endpoints import Endpoint
+from balsa_store.raft.interface import Role
 from tests.store.members import Cluster, running_cluster
 from tests.store.tls_files import TlsFiles
 from tests.support.waiting import eventually
@@ -150,6 +152,10 @@ PROBES = {
     "/health": (200, b'"health":"true"'),
     "/livez": (200, b"ok"),
     "/readyz": (200, b"ok"),
+    "/readyz?verbose&exclude=data_corruption": (200, b"[+]linearizable_read ok\n[+]non_learner ok\nok"),
+    "/readyz/non_learner": (200, b"ok"),
+    "/livez/serializable_read?verbose": (200, b"[+]serializable_read ok\nok"),
+    "/readyz/nothing": (404, b"Not Found"),
     "/metrics": (200, b"etcd_server_has_leader 1\n"),
     "/nothing": (404, b"Not Found"),
     "/v3/kv/put": (405, b"Method Not Allowed"),
@@ -162,6 +168,15 @@ async def test_probes(cluster: Cluster) -> None:
         response = await ask(cluster, "GET", path)
         assert (path, response.status) == (path, status)
         assert part in response.body
+
+
+@pytest.mark.costly
+async def test_a_learner_is_alive_but_not_ready(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("balsa_store.api.probes.Role", SimpleNamespace(LEARNER=Role.LEADER))
+    paths = ("/livez", "/readyz", "/readyz/non_learner", "/readyz?exclude=non_learner")
+    responses = [await ask(cluster, "GET", path) for path in paths]
+    assert [response.status for response in responses] == [200, 503, 503, 200]
+    assert b"[-]non_learner failed: not supported for learner\n" in responses[1].body
 
 
 async def test_only_the_head_is_asked_for(cluster: Cluster) -> None:
