@@ -203,7 +203,6 @@ def test_store_commands_are_about_the_cluster_here(nowhere: Path, monkeypatch: p
         "ETCDCTL_CACERT",
         "ETCDCTL_CERT",
         "ETCDCTL_KEY",
-        "ETCDCTL_API",
         "KUBECONFIG",
     ):
         monkeypatch.setenv(name, "")  # so that they are restored

@@ -194,7 +194,7 @@ class StoreService(Proposer):
             errors.append(NoLeader.message)
         return StatusResponse(
             version=VERSION,
-            db_size_bytes=self.machine.store.size_bytes,
+            db_size_bytes=max(self.machine.store.size_bytes, 1),  # etcdctl divides by it
             leader=raft.leader_id,
             raft_index=raft.commit_index,
             raft_term=raft.term,

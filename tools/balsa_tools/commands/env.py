@@ -39,7 +39,6 @@ def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
     return {
         **({NAME_VARIABLE: home.name} if home.name else {}),
         **({} if spec.is_store_only else {"KUBECONFIG": str(home.kubeconfig)}),
-        "ETCDCTL_API": "3",
         **StoreAccess.of(home, spec).variables(),
     }
 
