@@ -48,8 +48,18 @@ class KubeConfig:
         try:
             document = yaml_text.load(Path(path).read_bytes())
             return _from_document(document, Path(path), context)
-        except (OSError, yaml.YAMLError, KeyError, TypeError, StopIteration, ValueError) as error:
-            raise Unreadable(f"cannot read the kubeconfig {path}: {error!r}") from error
+        except OSError as error:
+            raise Unreadable(
+                f"cannot read the kubeconfig {path}: {error.strerror}: {error.filename}"
+            ) from error
+        except KeyError as error:
+            raise Unreadable(f"cannot read the kubeconfig {path}: the field {error} is missing") from error
+        except (TypeError, AttributeError) as error:
+            raise Unreadable(
+                f"cannot read the kubeconfig {path}: it does not have a kubeconfig's form"
+            ) from error
+        except (yaml.YAMLError, ValueError) as error:
+            raise Unreadable(f"cannot read the kubeconfig {path}: {error}") from error
 
     def write(self, path: str | os.PathLike[str], cluster: str = "balsa", user: str = "admin") -> None:
         write_atomic(Path(path), yaml_text.dump(self.document(cluster, user)).encode())
@@ -101,14 +111,22 @@ class KubeConfig:
 
 
 def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeConfig:
-    base, contexts = path.parent, {each["name"]: each["context"] for each in document["contexts"]}
-    if chosen and chosen not in contexts:
-        raise Unreadable(f"the kubeconfig {path} has no context {chosen!r}; it has {', '.join(contexts)}")
-    context = contexts[chosen or document["current-context"]]
-    cluster = next(each["cluster"] for each in document["clusters"] if each["name"] == context["cluster"])
-    user: dict[str, Any] = {}
-    if name := context.get("user"):
-        user = next(each.get("user") for each in document["users"] if each["name"] == name) or {}
+    base = path.parent
+
+    def named(kind: str, name: str) -> dict[str, Any]:
+        entries = {entry["name"]: entry.get(kind) or {} for entry in document.get(f"{kind}s") or ()}
+        if name not in entries:
+            known = ", ".join(map(str, entries)) or "none"
+            raise Unreadable(f"the kubeconfig {path} has no {kind} {name!r}; it has {known}")
+        return dict(entries[name])
+
+    if not (chosen := chosen or document.get("current-context", "")):
+        raise Unreadable(
+            f"the kubeconfig {path} has no current context; set one with `kubectl config use-context`"
+        )
+    context = named("context", chosen)
+    cluster = named("cluster", context["cluster"])
+    user = named("user", context["user"]) if context.get("user") else {}
     return KubeConfig(
         server=cluster["server"],
         ca_data=_inline_or_file_data(cluster, "certificate-authority", base),

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from balsa_certs.errors import Unreadable
 from balsa_certs.kubeconfig import KubeConfig
 
 SERVER = "https://127.0.0.1:2"
@@ -76,3 +77,20 @@ def test_a_user_may_have_only_a_name(tmp_path: Path) -> None:
     document = KubeConfig(SERVER, b"").document("hook", "caller") | {"users": [{"name": "caller"}]}
     (tmp_path / "config").write_text(json.dumps(document))
     assert KubeConfig.load(tmp_path / "config") == KubeConfig(SERVER, b"")
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("{contexts: [], current-context: ''}", "has no current context"),
+        ("{contexts: null, current-context: old}", "has no context 'old'; it has none"),
+        ("{contexts: [{name: a, context: {cluster: gone}}], current-context: a}", "has no cluster 'gone'"),
+        ("{contexts: [{name: a, context: {}}], current-context: a}", "the field 'cluster' is missing"),
+        ("[a, list]", "does not have a kubeconfig's form"),
+        ("", "does not have a kubeconfig's form"),
+    ],
+)
+def test_what_is_wrong_with_a_kubeconfig_is_said_in_words(tmp_path, text, words):
+    (tmp_path / "config").write_text(text)
+    with pytest.raises(Unreadable, match=words):
+        KubeConfig.load(tmp_path / "config")
