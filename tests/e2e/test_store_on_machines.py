@@ -52,7 +52,11 @@ def test_the_history_is_linearizable_under_partitions_and_a_cluster_runs_on_top(
             assert int(clients.stdout.read()) > 100
         assert clients.returncode == 0
 
-        user.balsa(*on_top, *(each for each in SMALL if "stores" not in each))
+        user.balsa(
+            *on_top,
+            "--flag=apiserver=--etcd-compaction-interval=0",
+            *(each for each in SMALL if "stores" not in each),
+        )
         lan.plug(members[0], False)
         until(
             lambda: "labeled" in user.kubectl("label", "namespace", "default", "a=b", check=False),
