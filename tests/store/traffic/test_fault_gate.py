@@ -14,11 +14,11 @@ from balsa_store.traffic.faults.gate import SILENT, Budget, Delays, HoldingGate
 class Silenced:
     """A connection behind a gate, between a socket and a protocol that only record their calls."""
 
-    def __init__(self):
+    def __init__(self, budget=None):
         self.protocol = Mock()
         self.socket = Mock(is_closing=lambda: False)
         self.delays = Delays(SILENT, SILENT)
-        self.budget = Budget()
+        self.budget = budget or Budget()
         self.connection = ClientConnection(Traffic(), self.protocol, Client(""))
         self.connection.connection_made(self.socket)
         self.protocol.reset_mock()
@@ -61,6 +61,22 @@ async def test_a_connection_that_exceeds_the_budget_is_reset(silenced, monkeypat
     silenced.connection.write(bytes(1000))
     assert silenced.socket.abort.called
     assert silenced.budget.held_bytes == 0
+
+
+async def test_only_a_few_closed_connections_keep_their_place_in_the_member(monkeypatch):
+    monkeypatch.setattr(gate, "MAX_HELD_ENDS", 2)
+    budget = Budget()
+    clients = [Silenced(budget) for _ in range(4)]
+    for client in clients[:3]:
+        client.connection.data_received(b"request")
+        client.connection.connection_lost(None)
+    await asyncio.sleep(0)
+    assert [client.protocol.connection_lost.called for client in clients] == [False, False, True, False]
+    clients[0].delays = Delays()
+    clients[0].gate.release()
+    clients[3].connection.connection_lost(None)
+    await asyncio.sleep(0)
+    assert not clients[3].protocol.connection_lost.called
 
 
 async def test_replies_to_a_client_that_has_gone_are_not_kept(silenced):

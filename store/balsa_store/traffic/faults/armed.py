@@ -9,6 +9,7 @@ from typing import Any
 
 from balsa_base.program import logs
 from balsa_base.program.client_faults import EFFECT, TRIGGERED, ClientFault, Entry, Journal
+from balsa_store.client.request_text import printable
 from balsa_store.service.messages import WatchCreateRequest
 from balsa_store.service.service import StoreService
 from balsa_store.traffic.connection import ClientConnection, Exchange, Traffic
@@ -81,7 +82,7 @@ class ArmedFault:
         if not self._has_effect and not self.has_ended:
             self._has_effect = True
             log.info("a fault affects a client", fault=self.kind, effect=text)
-            self.write(EFFECT, text=text)
+            self.write(EFFECT, text=printable(text))  # It names a client, which chooses its name.
 
     def write(self, event: str, **fields: Any) -> None:
         with suppress(OSError):  # With a full disk the fault has no effect, which must not fail a request.

@@ -1,4 +1,4 @@
-"""Holds back the bytes of a connection, as a slow or interrupted network does. Nothing is lost or reordered."""
+"""Holds back the bytes of a connection, as a slow or interrupted network does. Nothing is reordered."""
 
 from __future__ import annotations
 
@@ -16,6 +16,9 @@ from balsa_base.program import logs
 from balsa_store.traffic.connection import ClientConnection
 
 MAX_HELD_BYTES = 64 * 1024 * 1024  # for all connections of a member; the one that exceeds it is reset
+# A connection that its client has closed keeps its place in the member while its end is held. A client that
+# reconnects again and again must not take all places, so what further such connections have sent is lost.
+MAX_HELD_ENDS = 256
 SILENT = math.inf
 _INBOUND, _OUTBOUND = 0, 1  # their places in `Delays`
 _ITEM_OVERHEAD_BYTES = 256
@@ -40,6 +43,7 @@ class _Held(NamedTuple):
 @dataclass(slots=True)
 class Budget:
     held_bytes: int = 0
+    held_ends: set[HoldingGate] = field(default_factory=set)
 
 
 @dataclass(slots=True)
@@ -72,6 +76,10 @@ class HoldingGate:
 
     def inbound(self, deliver: Callable[[], object], size_bytes: int) -> None:
         self._take(_INBOUND, deliver, size_bytes)
+        if not size_bytes and self._directions[_INBOUND].held:
+            self._budget.held_ends.add(self)
+            if len(self._budget.held_ends) > MAX_HELD_ENDS:
+                reset(self._connection)
 
     def outbound(self, deliver: Callable[[], object], size_bytes: int) -> None:
         self._take(_OUTBOUND, deliver, size_bytes)
@@ -87,6 +95,7 @@ class HoldingGate:
         for direction in self._directions:
             self._budget.held_bytes -= sum(item.size_bytes + _ITEM_OVERHEAD_BYTES for item in direction.held)
             direction.held.clear()
+        self._budget.held_ends.discard(self)
         for end in ends:
             self._loop.call_soon(end.deliver)
 
@@ -119,6 +128,8 @@ class HoldingGate:
                 return
             item = direction.held.popleft()
             self._budget.held_bytes -= item.size_bytes + _ITEM_OVERHEAD_BYTES
+            if side == _INBOUND and not item.size_bytes:
+                self._budget.held_ends.discard(self)
             try:
                 item.deliver()
             except Exception:  # The event loop would treat a failed callback of a protocol in the same way.

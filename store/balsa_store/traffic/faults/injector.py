@@ -11,6 +11,7 @@ from typing import Any
 from balsa_base.program import client_faults as kinds
 from balsa_base.program import faults
 from balsa_base.program.client_faults import ARMED, DISARMED, ClientFault, Journal
+from balsa_store.client.request_record import Client
 from balsa_store.errors import TextError
 from balsa_store.mvcc.errors import Code
 from balsa_store.service.messages import WatchCreateRequest
@@ -64,6 +65,8 @@ class Injector:
         self._traffic = traffic
         self._armed: dict[ClientFault, ArmedFault] = {}
         self._budget = Budget()
+        # No fault selects these connections, as long as they have these clients. A token can change the user.
+        self._spared: dict[ClientConnection, Client] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     def update(self, wanted: tuple[ClientFault, ...]) -> None:
@@ -73,6 +76,7 @@ class Injector:
             armed.end()
         begun = list(filter(None, (self._arm(fault) for fault in wanted if fault not in self._armed)))
         if ended or begun:
+            self._spared.clear()
             self._tick()
         for armed in begun:
             armed.write(ARMED)
@@ -128,7 +132,13 @@ class Injector:
         for armed in self._armed.values():
             armed.tick()
         connections = list(self._traffic.connections)
+        was_spared = self._spared
+        self._spared = {}
         for connection in connections:
+            client = connection.client
+            if was_spared.get(connection) is client or self._is_spared(connection):
+                self._spared[connection] = client
+                continue
             # A released request may be served in a later turn of the loop, so the mark outlasts it by one tick.
             if not self._is_holding(connection):
                 connection.fault = ""
@@ -137,6 +147,10 @@ class Injector:
                 connection.gate.release()
         if self._armed or any(connection.fault or connection.gate for connection in connections):
             self._timer = asyncio.get_running_loop().call_later(TICK_S, self._tick)
+
+    def _is_spared(self, connection: ClientConnection) -> bool:
+        is_plain = connection.gate is None and not connection.fault
+        return is_plain and bool(self._armed) and not any(self._selecting(connection))
 
     def _is_holding(self, connection: ClientConnection) -> bool:
         if not isinstance(connection.gate, HoldingGate):
