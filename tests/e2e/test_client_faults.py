@@ -232,6 +232,23 @@ def test_a_broken_watch_is_compacted_at_every_member_but_a_new_list_is_not(clust
         assert values(next(fresh)) == ["seen"]
 
 
+def test_the_compaction_removes_the_event_that_the_watch_has_missed(cluster, connect):
+    watch = connect().watch("config")
+    created = int(next(watch)["header"]["revision"])
+    client = connect(1)
+    client.call("kv/put", key=encoded("other"))
+    with cluster.fault("compact-watch", OWN_PID, key="config"):
+        missed = int(client.call("kv/put", key=encoded("config"))["header"]["revision"])
+        with ThreadPoolExecutor() as threads:
+            event = threads.submit(next, watch)
+            with pytest.raises(TimeoutError):
+                event.result(0.2)
+            client.call("kv/put", key=encoded("other"))
+        resumed = connect().watch("config", start_revision=created + 1)
+        assert next(resumed)["created"]
+        assert int(next(resumed)["compact_revision"]) > missed
+
+
 def test_etcds_client_reports_the_compaction(cluster, balsa_store):
     start = balsa_store.put("config", "first")
     with subprocess.Popen(**etcdctl("watch", "config", f"--rev={start}")) as watcher:

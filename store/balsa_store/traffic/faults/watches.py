@@ -20,7 +20,8 @@ from balsa_store.traffic.watches import ClientWatch, ClientWatches
 from balsa_store.watch.hub import WatchHub
 from balsa_store.watch.stream import Spec, Watcher, WatchResponse
 
-_WAIT_FOR_AN_EVENT_S = 1.0  # After this long, a watch is compacted even if it has missed no event.
+# After this long, or after the fault's own delay, a watch is compacted even if it has missed no event.
+_WAIT_FOR_AN_EVENT_S = 1.0
 _CHECK_INTERVAL_S = 0.05
 
 
@@ -32,13 +33,18 @@ class _NextChange:
         self._hub = hub
         self._stream = hub.open_stream(self.news.set)
         self._has_happened = False
+        self.revision = 0  # that of the first change, once it is known
         hub.create(self._stream, spec, 0, progress_notify=False)
 
     def has_happened(self) -> bool:
         """Tell whether there was a change. That is assumed if the hub has refused or cancelled the watch."""
         self.news.clear()
         self._hub.sync(self._stream)
-        if not self._stream.watchers or any(response.batch for response in self._stream.take()):
+        events = (
+            event for response in self._stream.take() if response.batch for event in response.batch.events
+        )
+        self.revision = self.revision or next((event.record.mod_revision for event in events), 0)
+        if self.revision or not self._stream.watchers:
             self._has_happened = True
         return self._has_happened
 
@@ -143,9 +149,11 @@ class CompactWatch(ArmedFault):
                 self._withheld[watcher] = _Withheld(watches, watch, resumes_at, time.monotonic(), change)
 
     def _is_far_enough_behind(self, withheld: _Withheld) -> bool:
-        has_waited = time.monotonic() - withheld.since_s >= _WAIT_FOR_AN_EVENT_S
-        is_ready = withheld.change.has_happened() or has_waited
-        return is_ready and withheld.resumes_at < self.service.machine.store.revision
+        revision = self.service.machine.store.revision
+        has_waited = time.monotonic() - withheld.since_s >= (self.fault.delay_s or _WAIT_FOR_AN_EVENT_S)
+        # A compaction keeps the events of its own revision, so only a later revision makes the event unavailable.
+        is_event_lost = withheld.change.has_happened() and withheld.change.revision < revision
+        return (is_event_lost or has_waited) and withheld.resumes_at < revision
 
     def _break_or_release(self, compact_revision: int) -> None:
         """Reset the connections of the withheld watches that a compaction hits, and let the others catch up."""
