@@ -10,7 +10,7 @@ credentials          what the faults that renew tokens and Secrets know about po
 a run                run.py, rounds.py and recovery.py; baseline.py is its control; watchers.py, steady.py and
                      probes.py watch
 the load             command_probe.py; http_get.py; for a Service, service_probe.py with routing.py (pure) and
-                     sockets.py; presence.py for a workload without one
+                     sockets.py; presence.py for a workload without one; session_guard.py ends a command
 consistency          the check of the store and the API, which store_check.py and api_check.py run on a cluster
 outages              services.py probes the cluster's services, with work.py; owner.py names what a run creates
 --app                application/ tests a program that uses the store

@@ -16,6 +16,7 @@ from balsa_launcher.home import Home
 from balsa_tools.chaos import environment, words
 from balsa_tools.chaos.checks import Check
 from balsa_tools.chaos.masking import WITHOUT_SECRETS, Masking
+from balsa_tools.chaos.session_guard import SessionGuard
 from balsa_tools.chaos.words import BadPlan
 
 _LEAST_TIMEOUT_S = 15.0  # longer than a cut link, so that a request which hangs is seen to
@@ -68,11 +69,13 @@ class _Command:
             env=self._environment,
             start_new_session=True,
         )
+        guard = SessionGuard(process.pid)
         try:
             await process.wait()
         finally:
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(process.pid, signal.SIGKILL)
+            guard.dismiss()
             status = await process.wait()
         return status
 

@@ -3,18 +3,14 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 
-# The shell waits for a line, so that a fault can be armed for its session first. At the end of its input, a
-# detached child kills the process group.
-_WRAPPER = """read -r _ || exit
-exec 3<&0 </dev/null
-( { read -r _ <&3; kill -KILL 0; } & )
-exec /bin/sh -c "$0" 3<&-"""
+from balsa_tools.chaos.session_guard import SessionGuard
+
+# The shell waits for a line, so that a fault can be armed for its session first.
+_WRAPPER = 'read -r _ && exec /bin/sh -c "$0" </dev/null'
 _TAIL_BYTES = 4096
 _TAIL_LINES = 5
 
@@ -35,6 +31,7 @@ class Program:
                 start_new_session=True,
             )
         self.session = self._process.pid
+        self._guard = SessionGuard(self.session)
 
     def release(self) -> None:
         assert self._process.stdin is not None
@@ -46,8 +43,7 @@ class Program:
         return self._process.poll()
 
     def kill(self) -> None:
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(self.session, signal.SIGKILL)
+        self._guard.kill_session()
         self._process.communicate()
 
     def last_lines(self) -> list[str]:
