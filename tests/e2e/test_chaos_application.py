@@ -25,6 +25,16 @@ while True:
     except OSError:
         pass
 """
+POLLING = """
+import etcd, sys, time
+value = str(time.time())
+etcd.put({"/status": value})
+for _ in range(40):
+    if etcd.get("/status", serializable=True)[0] == value:
+        sys.exit()
+    time.sleep(0.1)
+sys.exit(1)
+"""
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -94,6 +104,20 @@ def test_a_program_that_exits_is_its_own_exercise(chaos):
     status, report = chaos("--app", program)
     assert set(with_result(report, "failed")) == {"lose-reply /n"}
     assert status == 1
+
+
+def test_a_program_that_waits_for_a_lagging_member_has_no_bug(chaos):
+    program = f"cd {shlex.quote(str(EXAMPLE))} && {shlex.join([sys.executable, '-c', POLLING])}"
+    _, report = chaos("--app", program, "--fault=stale-read")
+    (verdict,) = report["verdicts"]
+    assert verdict["result"] != "failed"
+    assert "passed when the member caught up" in verdict["text"]
+
+
+def test_a_compaction_waits_for_a_change_that_comes_late_in_the_command(chaos):
+    slow = ("--", "sh", "-c", f"sleep 2; {shlex.join(EXERCISE[1:])}")
+    _, report = chaos("--app", service("service.py"), "--fault=compact-watch", *slow)
+    assert "so it missed the change" in with_result(report, "failed")["compact-watch /settings/"]["text"]
 
 
 @pytest.mark.parametrize(

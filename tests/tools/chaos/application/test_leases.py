@@ -73,3 +73,18 @@ def test_a_claim(reaction, result):
     if reaction != "stops":
         script.put("/results/9", "done", compare=["/claims/9"] if reaction == "fences" else [])
     assert leases.judge_claim(claim, expiry, script.requests, habits, {b"/results/*"}).result == result
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_bug"), [("report wait", False), ("report report wait", True), ("report fenced wait", False)]
+)
+def test_the_timer_of_an_expired_role_runs_beside_the_new_one(steps, is_bug):
+    def ticks(steps="report wait"):
+        for step in steps.split() * 4:
+            STEPS[step](script)
+
+    script = Script()
+    role = script.put("/leader/1a", "me", lease=1)
+    habits = script.habits(ticks, idle=ticks)
+    judgement = leases.judge_second_term(role, script.window(lambda: ticks(steps)), habits, {b"/report"})
+    assert (judgement is not None and judgement.result == FAILED) == is_bug

@@ -2,9 +2,10 @@
 
 import pytest
 
+from balsa_store.client.request_record import COMPARE_FAILED
 from balsa_tools.chaos.application import reads
 from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
-from tests.tools.chaos.application.script import Script
+from tests.tools.chaos.application.script import Script, keys
 
 
 @pytest.mark.parametrize(
@@ -14,6 +15,7 @@ from tests.tools.chaos.application.script import Script
         ("itself", "compares", None, UNPROVEN),
         ("itself", "nothing", None, UNPROVEN),
         ("itself", "nothing", "old value", FAILED),
+        ("itself", "is rejected", "status 503", UNPROVEN),
         ("another", "nothing", None, HELD),
         ("another", "nothing", "old value", FAILED),
         ("nobody", "nothing", "timeout", UNPROVEN),
@@ -25,7 +27,9 @@ def test_a_read_from_a_member_that_lags(writer, then, failure, result):
         if writer != "nobody":
             (script.put if writer == "itself" else script.change)("/n", 4)
         script.get("/n", stale_at=lagging)
-        if then != "nothing":
+        if then == "is rejected":
+            script.note("Txn", keys("compare", "/n"), outcome=COMPARE_FAILED)
+        elif then != "nothing":
             script.put("/n", 4, compare=["/n"] if then == "compares" else [])
 
     script = Script()

@@ -53,6 +53,35 @@ def test_a_counter_that_the_program_drives(pauses_s, next_after_s, result):
     assert judged(script, habits, lambda: [tick(next_after_s, is_lost=True), tick(0)]).result == result
 
 
+@pytest.mark.parametrize(("pauses_s", "result"), [([1, 0.01, 1], FAILED), ([1, 1, 1], HELD)])
+def test_a_retry_that_comes_when_the_timer_is_due(pauses_s, result):
+    def ticks(pauses_s=(1, 1, 1), is_first_lost=False):
+        for index, pause_s in enumerate(pauses_s):
+            script.increment("/n", is_lost=is_first_lost and not index)
+            script.now_s += pause_s
+
+    script = Script()
+    habits = script.habits(ticks, idle=ticks)
+    assert judged(script, habits, lambda: ticks(pauses_s, is_first_lost=True)).result == result
+
+
+def test_the_first_increment_of_a_counter_is_a_step_like_the_others():
+    script = Script()
+    habits = script.habits(lambda: script.increment("/n"))
+    script.change("/n", None)
+    judgement = judged(script, habits, lambda: [script.increment("/n", is_lost=True), script.increment("/n")])
+    assert judgement.result == FAILED
+
+
+@pytest.mark.parametrize(("idle_writes", "is_unmeasured"), [(0, False), (1, True), (5, False)])
+def test_a_slow_timer_is_observed_for_longer(idle_writes, is_unmeasured):
+    script = Script()
+    habits = script.habits(
+        lambda: script.increment("/n"), idle=lambda: [script.increment("/n") for _ in range(idle_writes)]
+    )
+    assert habits.has_unmeasured_timer() == is_unmeasured
+
+
 @pytest.mark.parametrize("again", ["the same", "a later time"])
 def test_a_blind_put_may_be_repeated(again):
     script, times = Script(), count(1000)
@@ -85,6 +114,18 @@ def test_a_sequence_may_skip_a_number():
     script = Script()
     habits = script.habits(create)
     assert judged(script, habits, lambda: create(is_lost=True)).result == HELD
+
+
+def test_the_digits_of_a_random_name_are_no_number_of_a_sequence():
+    script = Script()
+    habits = script.habits(lambda: script.increment("/n"))
+
+    def work():
+        script.increment("/n", is_lost=True)
+        script.increment("/n")
+        script.put("/jobs/9c5e1f", "job")
+
+    assert judged(script, habits, work).result == FAILED
 
 
 @pytest.mark.parametrize(("failure", "result"), [(None, UNPROVEN), ("two jobs ran", FAILED)])

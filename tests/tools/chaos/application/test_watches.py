@@ -51,6 +51,7 @@ def test_the_start_of_a_watch(steps, result):
         ("list watch-old change break watch-now", FAILED, "was broken"),
         ("list watch-old change break refused list change", FAILED, "did not watch again"),
         ("list watch-old change break refused list", UNPROVEN, "has not watched again"),
+        ("list watch-old other break refused watch-now", UNPROVEN, "without listing the keys again"),
         ("watch-old change break refused watch-now", UNPROVEN, "missed"),
         ("list watch-old change break refused list watch-next", HELD, "listed"),
         ("list watch-old change break watch-old", HELD, "without a gap"),

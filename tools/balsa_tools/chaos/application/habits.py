@@ -6,14 +6,13 @@ Nothing here knows the meaning of a key. A key that is written again and again s
 
 from __future__ import annotations
 
-import os
 import re
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from balsa_store.client.request_record import Request
+from balsa_store.client.request_record import Operation, Request
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.trace import History, Write
 
@@ -31,6 +30,9 @@ class Window:
     seconds: float
     failure: str | None = None  # how the command has failed
 
+    def followed_by(self, later: Window) -> Window:
+        return Window([*self.requests, *later.requests], self.seconds + later.seconds, self.failure)
+
 
 class Habits:
     """The habits in some runs of the command, and in the idle time after them."""
@@ -41,6 +43,8 @@ class Habits:
         self.requests = [request for window in (*runs, idle) for request in window.requests]
         self._runs = [trace.writes(run.requests) for run in runs]
         self._idle = trace.writes(idle.requests)
+        first = min((request.revision for request in self.requests), default=0)
+        self._changed = {change.key for change in history.between(first, history.revision)}
         windows_by_key = Counter(
             key for run in (*self._runs, self._idle) for key in {write.key for write in run}
         )
@@ -60,13 +64,13 @@ class Habits:
         literal = family.partition(b"*")[0]
         keys = sorted({write.key for write in self.families[family]})
         # A directory with a digit in its name, such as /app2/, is constant if all keys share it.
-        shared = os.path.commonprefix(keys) if len(keys) > 1 else b""  # noqa: RUF071 - keys are no paths
+        shared = trace.common_prefix(keys[0], keys[-1]) if len(keys) > 1 else b""
         return max(literal, shared[: shared.rfind(b"/") + 1], key=len)
 
     def writes_per_run(self, family: bytes) -> int | None:
         """Return how often each run writes to a family, if the runs agree and nothing else writes to it."""
         counts = {self.count(family, run) for run in self._runs}
-        return counts.pop() if len(counts) == 1 and not self.count(family, self._idle) else None
+        return counts.pop() if len(counts) == 1 and not self.writes_unasked(family) else None
 
     def count(self, family: bytes, writes: Sequence[Write]) -> int:
         return sum(self.family(write.key) == family for write in writes)
@@ -75,11 +79,22 @@ class Habits:
         times_s = sorted(write.request.time_s for write in self.families.get(family, ()))
         return [later - earlier for earlier, later in pairwise(times_s)]
 
-    def rhythm_s(self, family: bytes) -> float | None:
+    def rhythm_s(self, family: bytes, least_ticks: int = _LEAST_TICKS) -> float | None:
         """Return the shortest interval between a family's writes, if they follow a timer."""
         intervals_s = self.intervals_s(family)
-        is_regular = len(intervals_s) >= _LEAST_TICKS and max(intervals_s) < _MOST_JITTER * min(intervals_s)
+        is_regular = len(intervals_s) >= least_ticks and max(intervals_s) < _MOST_JITTER * min(intervals_s)
         return min(intervals_s) if is_regular else None
+
+    def writes_unasked(self, family: bytes) -> bool:
+        """Tell whether the program writes to a family while the command does not run."""
+        return self.count(family, self._idle) > 0
+
+    def has_unmeasured_timer(self) -> bool:
+        """Tell whether the program modifies a key by itself, but has done so too rarely to show a rhythm."""
+        return any(
+            self.writes_unasked(family) and len(writes) <= _LEAST_TICKS and self.modifies(family)
+            for family, writes in self.families.items()
+        )
 
     def repeats_values(self, family: bytes) -> bool:
         """Tell whether one run writes the same value to a family twice."""
@@ -88,6 +103,10 @@ class Habits:
             if len({self.history.value(write.key, write.revision) for write in own}) < len(own):
                 return True
         return False
+
+    def changes(self, keys: Operation) -> bool:
+        """Tell whether any client has changed one of these keys while the program was observed."""
+        return any(trace.contains(keys, key) for key in self._changed)
 
     def modifies(self, family: bytes) -> bool:
         """Tell whether the program reads or compares an existing key of this family before each write to it."""

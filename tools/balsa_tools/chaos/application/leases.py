@@ -19,8 +19,12 @@ from balsa_tools.chaos.application.trace import Change, History, Write
 _IN_FLIGHT_S = 1.0  # A write that arrives this soon after the silence may have been sent before the expiry.
 _MARGIN = 1.5  # A write counts as absent after this many times its longest interval.
 _LEAST_CLAIMS = 2
+_LEAST_TICKS = 3
 _MOST_WRITES_PER_CLAIM = 4
 _FENCE = "write in a transaction that compares the create revision of {key}, so that the store rejects a late write"
+_FIX_ROLE = (
+    f"stop the work when the lease ends, and campaign again. Also {_FENCE.format(key='the leased key')}."
+)
 
 
 def roles(requests: Sequence[Request], history: History, before_s: float) -> list[Write]:
@@ -80,9 +84,8 @@ def judge_role(
         writing = (
             f"it was still writing {shown(last.key)} {after_s:.1f} s after it could reach the store again"
         )
-        fix = f"stop the work when the lease ends, and campaign again. Also {fence}."
         requests = [*evidence, late[0].request, *([last.request] if len(late) > 1 else [])]
-        return bug(f"{text}, and {writing}. It writes that key only as the holder", requests, fix)
+        return bug(f"{text}, and {writing}. It writes that key only as the holder", requests, _FIX_ROLE)
     if regained is None and not own:
         fix = "when a lease ends, get a new lease and put the key again, or exit."
         return bug(f"{text}, and it kept running without putting the key again", evidence, fix)
@@ -96,6 +99,30 @@ def judge_role(
         check = f"if only the holder may write that key, {fence}."
         return doubt(f"{text}, and {landed}", check, [*evidence, blind[0].request])
     return passed("it made no unfenced write without its lease, and took a new one")
+
+
+def timers_s(habits: Habits, own: Collection[bytes]) -> dict[bytes, float]:
+    """Return the interval of each family that the holder of a role writes by a timer."""
+    rhythms_s = {
+        family: habits.rhythm_s(family, _LEAST_TICKS) for family in own if habits.writes_unasked(family)
+    }
+    return {family: rhythm_s for family, rhythm_s in rhythms_s.items() if rhythm_s}
+
+
+def judge_second_term(role: Write, idle: Window, habits: Habits, own: Collection[bytes]) -> Judgement | None:
+    """Return a bug if the timer of an expired role still runs beside that of the role's next term."""
+    unfenced = [write for write in trace.writes(idle.requests) if not write.compared_keys() - {write.key}]
+    for family, rhythm_s in timers_s(habits, own).items():
+        writes = [write for write in unfenced if habits.family(write.key) == family]
+        usual = idle.seconds / rhythm_s
+        if usual >= _LEAST_TICKS and len(writes) > _MARGIN * usual + 1:
+            text = (
+                f"{shown(role.key)} expired with its lease, and it took a new one, but it then wrote "
+                f"{shown(family)} {len(writes)} times in {idle.seconds:.1f} s instead of {usual:.0f} times, so "
+                "the work of the expired lease still runs"
+            )
+            return bug(text, [role.request, *(write.request for write in writes[:3])], _FIX_ROLE)
+    return None
 
 
 def claims(habits: Habits) -> dict[bytes, set[bytes]]:

@@ -6,10 +6,11 @@ newer value with something that it has computed from the old one, or when the ex
 
 from __future__ import annotations
 
+from balsa_store.client.request_record import COMPARE_FAILED
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Habits, Window
 from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
-from balsa_tools.chaos.application.trace import Read, Write
+from balsa_tools.chaos.application.trace import Change, History, Read, Write
 
 _FIX = "read linearizably, which is the default, wherever the program needs its own or the latest write."
 
@@ -38,8 +39,15 @@ def judge(window: Window, habits: Habits) -> Judgement:
                 f"{_missing(own, read)}, and then wrote {shown(value)} a second time, so one update is lost"
             )
             return bug(text, [own.request, read.request, following.request], _FIX)
+    rejected = _rejected_keys(window)
+    checked = [read for read in served if read.operation.key in rejected and hidden(read, history)]
+    if checked and window.failure is not None:
+        text = (
+            f"a comparison rejected its write after an old answer, but the command failed ({window.failure})"
+        )
+        return doubt(text, "let the command accept an error while a member lags.", [checked[0].request])
     if behind:
-        own, read = behind[0]
+        own, read = behind[-1]  # The last one is the closest to a failure of the command.
         text, requests = _missing(own, read), [own.request, read.request]
         if window.failure is not None:
             return bug(f"{text}; the command failed ({window.failure})", requests, _FIX)
@@ -49,8 +57,7 @@ def judge(window: Window, habits: Habits) -> Judgement:
     if window.failure is None:
         return passed("no old answer hid a write of its own")
     for read in served:
-        newer = history.between(read.revision + 1, history.revision)
-        if change := next((change for change in newer if trace.contains(read.operation, change.key)), None):
+        if change := hidden(read, history):
             text = (
                 f"its serializable read got rev {read.revision}, without the change of {shown(change.key)} at rev "
                 f"{change.revision}; the command failed ({window.failure})"
@@ -59,6 +66,20 @@ def judge(window: Window, habits: Habits) -> Judgement:
     return doubt(
         f"the command failed ({window.failure}), but no answer was old", "make the command reliable."
     )
+
+
+def hidden(read: Read, history: History) -> Change | None:
+    """Return the first change of the read keys that is newer than the answer."""
+    newer = history.between(read.revision + 1, history.revision)
+    return next((change for change in newer if trace.contains(read.operation, change.key)), None)
+
+
+def _rejected_keys(window: Window) -> set[bytes]:
+    """Return the keys that a failed transaction has compared, as that of an STM does before it retries."""
+    failed = (request for request in window.requests if request.outcome == COMPARE_FAILED)
+    return {
+        operation.key for request in failed for operation in request.operations if operation.kind == "compare"
+    }
 
 
 def _own_write_missed(read: Read, writes: list[Write]) -> Write | None:

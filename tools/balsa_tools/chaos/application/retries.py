@@ -7,7 +7,6 @@ without a fault, if it breaks the rhythm of a timer, or if the exercising comman
 
 from __future__ import annotations
 
-import os
 import re
 
 from balsa_tools.chaos.application import trace
@@ -16,6 +15,8 @@ from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passe
 from balsa_tools.chaos.application.trace import History, Write
 
 _NUMBER = re.compile(rb"-?\d{1,30}")
+# This matches the number in /jobs/17 or /job17, but not the digits within a random name such as 3f17a2.
+_NUMBER_IN_KEY = re.compile(rb"(?<![A-Za-z0-9])[A-Za-z]*(\d{1,30})(?![A-Za-z0-9])")
 _EARLY = 0.7  # A write breaks a rhythm if it comes within this part of the shortest interval.
 _MAX_BINARY_NUMBER_BYTES = 8
 _FIX_STEP = (
@@ -92,10 +93,17 @@ def _judge_second_step(
     if is_surplus:
         return bug(f"{text}, once more than in any run without the fault", requests, _FIX_STEP)
     if rhythm_s := habits.rhythm_s(habits.family(lost.key)):
-        if (waited_s := again.request.time_s - lost.request.time_s) >= _EARLY * rhythm_s:
-            return passed("its next write came at the usual time")
-        timing = f"after {waited_s * 1000:.0f} ms instead of the usual {rhythm_s * 1000:.0f} ms"
-        return bug(f"{text}, {timing}", requests, _FIX_STEP)
+        # A retry after a pause can come just when the timer is due. The timer's own write is then the early one.
+        for earlier, write in enumerate(write for write in later if step & _steps(write, history)):
+            waited_s = write.request.time_s - lost.request.time_s
+            if waited_s < (earlier + _EARLY) * rhythm_s:
+                usual_s = (earlier + 1) * rhythm_s
+                timing = f"after {waited_s * 1000:.0f} ms instead of the usual {usual_s * 1000:.0f} ms"
+                if earlier:
+                    timing = f"and its write at rev {write.revision} came {timing}"
+                    requests.append(write.request)
+                return bug(f"{text}, {timing}", requests, _FIX_STEP)
+        return passed("its next write came at the usual time")
     check = f"let the command compare {shown(lost.key)} with the number of operations that it has asked for."
     return doubt(f"{text}, which may be a retry or the next operation", check, requests)
 
@@ -109,10 +117,12 @@ def _steps(write: Write, history: History) -> set[object]:
     before = history.value(write.key, write.revision - 1) or b""
     after = history.value(write.key, write.revision) or b""
     old, new = _numbers(before), _numbers(after)
+    if not before:  # A counter that does not exist yet stands at zero.
+        old = [0] * len(new)
     steps: set[object] = set()
     if len(old) == len(new):
         steps |= {(index, b - a) for index, (a, b) in enumerate(zip(old, new, strict=True)) if a != b}
-    kept = len(os.path.commonprefix([before, after]))  # noqa: RUF071 - values are no paths
+    kept = len(trace.common_prefix(before, after))
     if len(after) > len(before) and after.endswith(before[kept:]):
         steps.add(after[kept : kept + len(after) - len(before)])
     return steps
@@ -127,6 +137,6 @@ def _numbers(value: bytes) -> list[int]:
 def _skips_an_identifier(lost: Write, again: Write, window: Window, history: History) -> bool:
     """Tell whether the key hands out numbers for other keys' names, and the lost number was never used."""
     keys = (write.key for write in trace.writes(window.requests) if write.key != lost.key)
-    used = {abs(int(number)) for key in keys for number in _NUMBER.findall(key)}
+    used = {int(number) for key in keys for number in _NUMBER_IN_KEY.findall(key)}
     skipped, taken = (_numbers(history.value(write.key, write.revision) or b"") for write in (lost, again))
     return len(taken) == 1 and taken[0] in used and not used.intersection(skipped)

@@ -24,7 +24,7 @@ from balsa_tools.chaos.verdicts import FAILED, HELD, SIGNS, UNPROVEN, Verdict
 from balsa_tools.report.markup import printable
 
 _LEAST_RUNS, _MOST_RUNS, _LEAST_BASELINE_S = 2, 8, 3.0
-_IDLE_S = 1.5  # Writes during this time do not come from the command.
+_IDLE_S, _MOST_IDLE_S = 2.5, 12.0  # Writes during this time do not come from the command.
 _UNUSED = {
     trials.LOSE_REPLY: "writes",
     trials.STALE_READ: "serializable reads",
@@ -111,7 +111,12 @@ class _Run:
                 await stage.prepare()
             runs.append(await stage.drive())
             self._require_passed(runs[-1])
-        return Habits(runs, await stage.idle(0.0 if stage.is_one_shot else _IDLE_S), stage.history)
+        idle = await stage.idle(0.0 if stage.is_one_shot else _IDLE_S)
+        while (
+            habits := Habits(runs, idle, stage.history)
+        ).has_unmeasured_timer() and idle.seconds < _MOST_IDLE_S:
+            idle = idle.followed_by(await stage.idle(_IDLE_S))
+        return habits
 
     def _require_passed(self, window: Window) -> None:
         stage = self._stage

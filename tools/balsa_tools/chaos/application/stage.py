@@ -8,6 +8,7 @@ import random
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 
 from balsa_launcher import control
 from balsa_launcher.client import ClusterClient
@@ -197,13 +198,15 @@ class Stage:
     # ---- faults
 
     @asynccontextmanager
-    async def fault(self, kind: str, key: bytes = b"") -> AsyncIterator[None]:
+    async def fault(self, kind: str, key: bytes = b"", delay_s: float = 0.0) -> AsyncIterator[None]:
         """Keep a fault of the catalogue in force for the program, but not for the command, while the block runs."""
         options = [f"key={os.fsdecode(key)}"] if key else []
         entry = plans.entry([kind, str(self.program.session), *options, _LONGEST_FAULT])
         strike = schedule.drawn(entry, [], random.Random(0))
+        strike = replace(strike, fault=replace(strike.fault, delay_s=delay_s))
         lease, _ = await asyncio.to_thread(catalog.land, self._cluster, strike, os.getpid())
         try:
             yield
         finally:
-            await asyncio.to_thread(control.call, self._cluster.home, {"op": "heal", "ids": [lease]})
+            request: control.Faults = {"op": "heal", "ids": [lease]}
+            await asyncio.to_thread(lambda: control.call(self._cluster.home, request))

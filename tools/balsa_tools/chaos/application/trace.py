@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -127,6 +128,10 @@ def read_before(write: Write, earlier_reads: Sequence[Read], since_s: float) -> 
         if is_of_key and since_s <= read.request.time_s < write.request.time_s:
             return read
     return None
+
+
+def common_prefix(one: bytes, other: bytes) -> bytes:
+    return one[: len(os.path.commonprefix([one, other]))]  # noqa: RUF071 - keys and values are no paths
 
 
 def ended_s(request: Request) -> float:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from itertools import count
 from typing import TypeVar
 
 from balsa_store.client import StoreError
@@ -30,6 +32,8 @@ _ATTEMPTS = 3  # runs of the command in which a fault may find its moment
 _CUT_S = 1.0
 _REACTION_S = 2.0  # for what a program does at once, such as its next write
 _EXPIRY_MARGIN_S = 3.0
+_TICKS_OF_SECOND_TERM = 4
+_LAG_S = 0.5  # A correct program can wait this long for a member that lags.
 _EXITED = passed("it exited, and was started again")
 _Aim = TypeVar("_Aim")
 
@@ -113,9 +117,11 @@ class Trials:
             )
         if not self._stage.is_one_shot and self._stage.program.status is not None:
             return _EXITED
-        if self._habits.writes_per_run(self._habits.family(lost[0].key)) is None:
-            later = await self._stage.idle(max(0.0, lost[0].request.time_s + _REACTION_S - time.time()))
-            window = Window([*window.requests, *later.requests], window.seconds, window.failure)
+        if not self._stage.is_one_shot:  # A background task may retry after the command has ended.
+            family = self._habits.family(lost[0].key)
+            timer_s = self._habits.rhythm_s(family) if self._habits.writes_unasked(family) else None
+            until_s = lost[0].request.time_s + _REACTION_S + (timer_s or 0.0)
+            window = window.followed_by(await self._stage.idle(max(0.0, until_s - time.time())))
         return retries.judge(lost[0], window, self._habits)
 
     async def _stale_read(self) -> Judgement:
@@ -124,7 +130,39 @@ class Trials:
             return doubt(
                 "it made no serializable read during the fault", "let the command cause one in each run."
             )
-        return reads.judge(window, self._habits)
+        judgement = reads.judge(window, self._habits)
+        is_proven = reads.judge(replace(window, failure=None), self._habits).result == FAILED
+        if judgement.result != FAILED or is_proven:
+            return judgement
+        # A program that polls is correct, but its command fails too if the member never catches up.
+        (blamed,) = (request for request in judgement.requests if request.fault == STALE_READ)
+        if (await self._drive_under_short_lag(blamed)).failure:
+            return judgement
+        text = f"{judgement.text}; but it passed when the member caught up after {_LAG_S} s"
+        check = "if the program must not wait for a member that lags, read linearizably."
+        return doubt(text, check, judgement.requests)
+
+    async def _drive_under_short_lag(self, read: Request) -> Window:
+        """Run the command, and let the member catch up soon after it has answered a read like this one."""
+        stage = self._stage
+        if stage.is_one_shot:
+            await stage.prepare()
+        else:
+            await stage.restart(with_empty_store=True)
+        first = len(stage.requests)
+        shapes = {shape(operation.key) for operation in read.operations}
+
+        def has_lagged() -> bool:
+            old = trace.reads(_struck(stage.requests[first:], STALE_READ))
+            return any(
+                shape(each.operation.key) in shapes and reads.hidden(each, stage.history) for each in old
+            )
+
+        async with asyncio.TaskGroup() as tasks, stage.fault(STALE_READ):
+            driving = tasks.create_task(stage.drive())
+            await stage.until(lambda: driving.done() or has_lagged(), math.inf)
+            await asyncio.wait([driving], timeout=_LAG_S)
+        return driving.result()
 
     async def _drive_under(
         self, kind: str, key: bytes, has_struck: Callable[[list[Request]], object]
@@ -146,8 +184,13 @@ class Trials:
         if not await stage.until(lambda: self._open(usual), _REACTION_S):
             return doubt("the program did not have that watch again", "repeat the run.")
         watch = self._open(usual)[0]
-        async with stage.fault(COMPACT_WATCH, watch.keys.key):
-            for _ in range(_ATTEMPTS):
+        # If the watched keys change at all, the compaction waits for a change, however late in a run that comes.
+        wait_s = self._habits.run_s + self._patience_s if self._habits.changes(watch.keys) else 0.0
+        async with stage.fault(COMPACT_WATCH, watch.keys.key, wait_s):
+            deadline_s = time.monotonic() + wait_s
+            for attempt in count():
+                if attempt >= _ATTEMPTS and time.monotonic() > deadline_s + _REACTION_S:
+                    break
                 await stage.drive()
                 if await stage.until(lambda: self._now(watch).end, _REACTION_S / 2):
                     return await self._after_break(watch)
@@ -189,7 +232,8 @@ class Trials:
         def judgement() -> Judgement:
             return watches.judge_start(self._created(usual)[0], stage.requests, stage.history)
 
-        await stage.until(lambda: judgement().result != FAILED, _REACTION_S)
+        # A program that lists the keys periodically closes the gap by itself.
+        await stage.until(lambda: judgement().result != FAILED, self._patience_s)
         return judgement()
 
     def _created(self, usual: Watch) -> list[Watch]:
@@ -248,7 +292,16 @@ class Trials:
             await stage.drive()
             if own and judgement().result == FAILED and time.time() > healed_s + OBSERVATION_S:
                 break
-        return _EXITED if stage.program.status is not None and not own else judgement()
+        if stage.program.status is not None:
+            return judgement() if own else _EXITED
+        timers_s = leases.timers_s(self._habits, own).values()
+        if (so_far := judgement()).result == FAILED or not has_regained() or not timers_s:
+            return so_far
+        await stage.idle(_REACTION_S / 2)  # A timer may first make up for the ticks that it has missed.
+        idle = await stage.idle(
+            min(max(_TICKS_OF_SECOND_TERM * max(timers_s), _REACTION_S), self._patience_s)
+        )
+        return leases.judge_second_term(roles[0], idle, self._habits, own) or so_far
 
     async def _observe_without_role(self) -> Window:
         """Start the program while its earlier self still holds the role, as a second replica would start."""

@@ -137,6 +137,10 @@ def judge_break(watch: Watch, requests: Sequence[Request], history: History, las
             reaction = f"it asked {len(refused)} times for a compacted revision"
         return bug(f"{text}, and {reaction}{loss}", evidence, fix)
     if not missed:
+        if is_compacted and not relisted and list_before(watch, requests):
+            skipped = f"it went on from rev {resumed[0].first_revision} without listing the keys again"
+            check = f"give a command that changes a key in {shown(watch.keys.key)}."
+            return doubt(f"{text}, and {skipped}, but nobody had changed them", check, evidence)
         if resumed:
             return passed(
                 "it listed the keys and watched again" if relisted else "it watched again without a gap"
