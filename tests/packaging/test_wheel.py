@@ -83,7 +83,13 @@ def install(how: str, directory: Path) -> Path:
 
 @pytest.mark.parametrize(
     ("how", "flags"),
-    [("wheel", []), ("wheel", ["--exec"]), ("sdist", []), ("git", []), ("editable", [])],
+    [
+        ("wheel", []),
+        ("wheel", ["--exec"]),
+        ("sdist", []),
+        pytest.param("git", [], marks=pytest.mark.core),
+        ("editable", []),
+    ],
     ids=str,
 )
 @pytest.mark.e2e

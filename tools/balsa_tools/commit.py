@@ -7,8 +7,6 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from balsa_base.program import child_process
-
 _NOTE = Path(__file__).with_name("COMMIT")  # in a wheel and in a source archive
 _CHECKOUT = Path(__file__).resolve().parents[2]
 _TIMEOUT_S = 5.0
@@ -22,6 +20,8 @@ def find() -> str:
         return ""
     command = ["git", "-C", str(_CHECKOUT), "describe", "--always", "--dirty", "--exclude=*"]
     try:
-        return child_process.capture(command, timeout_s=_TIMEOUT_S).stdout.strip()
+        return subprocess.run(
+            command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
+        ).stdout.strip()
     except (OSError, subprocess.TimeoutExpired):
         return ""
