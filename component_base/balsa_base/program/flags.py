@@ -55,7 +55,7 @@ class Parser(RedactingParser):
             "--log-format", choices=["text", "json"], default="text", help="format of log lines"
         )
 
-    def add_bool(self, flag: str, default: bool, help: str) -> None:
+    def add_bool(self, flag: str, default: bool | None, help: str) -> None:
         self.add_argument(
             flag, type=parse_bool, nargs="?", const=True, default=default, metavar="true|false", help=help
         )

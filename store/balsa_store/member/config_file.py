@@ -25,9 +25,8 @@ _DURATIONS = (  # the file gives these in nanoseconds
     *("grpc-keepalive-min-time", "watch-progress-notify-interval"),
     *("corrupt-check-time", "experimental-corrupt-check-time"),
 )
-# With a trusted CA, which Balsa needs for TLS, etcd too asks for certificates whatever these say.
-_IMPLIED = ("client-cert-auth", "peer-client-cert-auth")
-_ONLY_FLAGS = ("config", "config-file", "help")
+_BOOLEANS = ("client-cert-auth", "peer-client-cert-auth", "force-new-cluster")
+_ONLY_FLAGS = ("config", "config-file", "help", "version")
 _FLAG_OF_KEY = {
     "allowed-cn": "peer-cert-allowed-cn",
     "allowed-hostname": "client-cert-allowed-hostname",
@@ -67,12 +66,9 @@ def _translated(document: Any) -> tuple[list[str], list[str]]:
         if value in (None, "", [], {}):
             continue
         meant = yaml_text.resolve(value) if isinstance(value, str) else value
-        if key in _IMPLIED:
-            if key == "client-cert-auth" and meant is False:  # A certificate then names no user.
-                words.append("--client-cert-auth=false")
-        elif key in _ONLY_FLAGS:
+        if key in _ONLY_FLAGS:
             raise ValueError(f"{key} cannot be set in this file; remove that key")
-        elif f"--{key}" in known:
+        if f"--{key}" in known:
             words.append(f"--{key}={_spelled(key, value, meant)}")
         elif reason := _refusal(key, meant):
             raise ValueError(f"{key} is refused: {reason}; remove that key")
@@ -111,7 +107,7 @@ def _spelled(key: str, typed: Any, meant: Any) -> str:
         return f"{typed}ns"
     if key == "log-format" and typed == "console":
         return "text"
-    return str(meant).lower() if key == "force-new-cluster" else typed
+    return str(meant).lower() if key in _BOOLEANS else typed
 
 
 def _is_number(key: str) -> bool:

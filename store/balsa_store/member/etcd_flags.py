@@ -1,10 +1,13 @@
-"""The settings of etcd 3.4 to 3.6 that `balsa store` does not have, by their names as flags.
+"""The settings of etcd 3.4 to 3.7 that `balsa store` does not have, by their names as flags.
 
-A setting in `TUNING` can be left out. One in `LACKING` restricts access, changes a guarantee or moves data, so a
-member refuses to start with it, whether it comes as a flag, a variable or a key of the configuration file.
+A setting in `TUNING` has no effect here, and a member logs that. One in `LACKING` restricts access, changes a
+guarantee or moves data, so a member refuses to start with it, whether it comes as a flag, a variable or a key of
+the configuration file.
 """
 
 from __future__ import annotations
+
+from collections.abc import Collection, Sequence
 
 from balsa_base.program.upstream_flags import FALSE, TRUE, Lacking
 
@@ -68,7 +71,7 @@ LACKING = (
     ),
     Lacking("tls-max-version", "Balsa's store always needs TLS 1.3", ("", "tls1.3")),
     Lacking("tls-min-version", "Balsa's store always needs TLS 1.3", ("", "tls1.2", "tls1.3")),
-    Lacking("cors host-whitelist", "Balsa does not restrict origins or host names", ("", "*")),
+    Lacking("host-whitelist", "Balsa does not restrict host names", ("", "*")),
     Lacking("auth-token", "Balsa has only simple tokens", ("simple",)),
     Lacking("listen-client-http-urls", "Balsa serves its API at --listen-client-urls only"),
     Lacking("enable-grpc-gateway", "Balsa cannot turn the JSON gateway off", TRUE),
@@ -76,6 +79,33 @@ LACKING = (
     Lacking("wal-dir", "Balsa keeps the log in --data-dir"),
 )
 _LACKING_BY_NAME = {name: lacking for lacking in LACKING for name in lacking.names.split()}
+_TUNING_NAMES = frozenset(" ".join(TUNING.values()).split())
+
+
+def sift(argv: Sequence[str], own_flags: Collection[str]) -> tuple[list[str], list[str]]:
+    """Divide a command line of etcd into the words for the member's own parser, and the flags without an effect.
+
+    As in Go, a flag may have one dash. Raises ValueError for a setting that a member must not ignore.
+    """
+    words: list[str] = []
+    without_effect: list[str] = []
+    rest = list(argv)
+    while rest:
+        word = rest.pop(0)
+        name, has_value, value = word.lstrip("-").partition("=")
+        if not word.startswith("-"):
+            words.append(word)
+        elif f"--{name}" in own_flags:
+            words.append(f"--{word.lstrip('-')}")
+        elif name in _TUNING_NAMES or is_lacking(name):
+            if not has_value:  # etcd takes no positional arguments, so a following word is this flag's value.
+                value = rest.pop(0) if rest and not rest[0].startswith("-") else "true"
+            if reason := refusal(name, value):
+                raise ValueError(f"--{name} is refused: {reason}")
+            without_effect.append(f"--{name}")
+        else:
+            words.append(word)  # The parser reports it.
+    return words, without_effect
 
 
 def refusal(name: str, value: str) -> str | None:

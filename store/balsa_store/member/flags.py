@@ -22,10 +22,12 @@ from balsa_store.raft.storage.directory import has_log, is_newly_restored
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.service import hash_check
 from balsa_store.service.limits import MAX_REQUEST_BYTES, QUOTA_BYTES
+from balsa_store.service.service import VERSION
 
 # These are the verbosities of etcd's levels. Errors are always logged, since one of them says why a member exits.
 _LOG_LEVELS = {"debug": 4, "info": 2, "warn": -1, "error": -2, "panic": -2, "fatal": -2}
 _LARGEST_REQUEST_BYTES = 10 * 1024 * 1024  # what etcd recommends at most
+_NO_SETTINGS = ("--help", "--version")  # Container images set ETCD_VERSION for other reasons.
 _CLIENT_URL = "https://127.0.0.1:2379"
 # Kubernetes sets these for each Service whose name begins with etcd.
 _OF_A_SERVICE = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)")
@@ -52,7 +54,9 @@ def parser() -> Parser:
 
 def of_environment(environment: Mapping[str, str]) -> list[str]:
     """Turn variables such as ETCD_DATA_DIR into flags, as etcd does; those that name no flag are left alone."""
-    flags = (flag for flag in parser()._option_string_actions if flag.startswith("--") and flag != "--help")
+    flags = (
+        flag for flag in parser()._option_string_actions if flag.startswith("--") and flag not in _NO_SETTINGS
+    )
     variables = {flag: f"ETCD_{flag[2:].upper().replace('-', '_')}" for flag in flags}
     return [f"{flag}={environment[name]}" for flag, name in variables.items() if environment.get(name)]
 
@@ -60,7 +64,7 @@ def of_environment(environment: Mapping[str, str]) -> list[str]:
 def unknown_variables(environment: Mapping[str, str]) -> list[str]:
     """Return the ETCD_ variables that have no effect. Raises FatalError for one that a member must not ignore."""
     unknown = []
-    own = parser().flag_names()
+    own = parser().flag_names().difference(_NO_SETTINGS)
     for variable, value in sorted(environment.items()):
         name = variable.removeprefix("ETCD_").lower().replace("_", "-")
         if not variable.startswith("ETCD_") or not value or f"--{name}" in own:
@@ -84,6 +88,13 @@ def _other_flags_of_etcd(parser: Parser) -> None:
         "--config-file",
         metavar="FILE",
         help="etcd's YAML file; all other flags and variables are then ignored",
+    )
+    add("--version", action="version", version=f"etcd Version: {VERSION} (Balsa's implementation of its API)")
+    add(
+        "--cors",
+        default="",
+        metavar="ORIGIN,…",
+        help="origins of the web pages that may call the JSON gateway, or * for all; default: none",
     )
     add(
         "--listen-metrics-urls",
@@ -210,9 +221,15 @@ def _tls_flags(parser: Parser) -> None:
         parser.add_argument(f"--{prefix}cert-file", help=f"certificate that this member presents to {who}")
         parser.add_argument(f"--{prefix}key-file", help="private key of that certificate")
         parser.add_argument(f"--{prefix}trusted-ca-file", help=f"CA of the certificates of {who}")
-        parser.add_bool(
-            f"--{prefix}client-cert-auth", True, f"require a certificate from {who}; cannot be false"
-        )
+    parser.add_bool(
+        "--client-cert-auth",
+        None,
+        "let a certificate's common name identify a user; default: true with --trusted-ca-file, which always "
+        "requires a certificate",
+    )
+    parser.add_bool(
+        "--peer-client-cert-auth", True, "accepted as by etcd; members always require certificates"
+    )
 
 
 def _guest_flags(parser: Parser) -> None:
@@ -355,11 +372,11 @@ def client_listeners(args: argparse.Namespace) -> dict[tuple[str, int], set[str]
 
 
 def metrics_addresses(args: argparse.Namespace) -> list[ListenAddress]:
-    """Parse --listen-metrics-urls. They serve no data, and so need no TLS anywhere. Raises FatalError."""
-    return [_address(url, "--listen-metrics-urls", is_public=True) for url in split(args.listen_metrics_urls)]
+    """Parse --listen-metrics-urls. Raises FatalError."""
+    return listen_addresses(args.listen_metrics_urls, "--listen-metrics-urls")
 
 
-def _address(url: str, flag: str, is_public: bool = False) -> ListenAddress:
+def _address(url: str, flag: str) -> ListenAddress:
     parts = urlsplit(url)
     try:
         port = parts.port
@@ -367,8 +384,6 @@ def _address(url: str, flag: str, is_public: bool = False) -> ListenAddress:
         port = None
     if parts.scheme not in ("https", "http") or not parts.hostname or port is None:
         raise FatalError(f"{flag}: {url!r} is not https://HOST:PORT")
-    if parts.scheme == "http" and parts.hostname not in LOOPBACK and not is_public:
-        raise FatalError(f"{flag}: {url!r}: without TLS a member listens on {' or '.join(LOOPBACK)} only")
     return ListenAddress(parts.hostname, port, parts.scheme == "https")
 
 
@@ -419,9 +434,15 @@ def check(args: argparse.Namespace) -> None:
             "--initial-cluster-state=existing needs to know whom to ask: name the other members in "
             "--initial-cluster, or give their client URLs in --join-endpoints"
         )
-    # In a configuration file, false only keeps certificates from naming users. They are still required.
-    if not (args.client_cert_auth or args.config_file) or not args.peer_client_cert_auth:
-        raise FatalError("client certificates cannot be turned off")
+    if args.client_cert_auth is None:
+        args.client_cert_auth = bool(args.trusted_ca_file)
+    for name in (
+        "client_cert_auth",
+        "guest_ca_file",
+        "record_requests",
+    ):  # Each relies on clients' certificates.
+        if getattr(args, name) and not args.trusted_ca_file:
+            raise FatalError(f"--{name.replace('_', '-')} needs --trusted-ca-file")
     if bool(args.join_cert_file) != bool(args.join_key_file):
         raise FatalError("--join-cert-file and --join-key-file must be given together")
     if (args.guest_denied_prefixes or args.guest_host) and not args.guest_ca_file:
@@ -433,16 +454,16 @@ def check(args: argparse.Namespace) -> None:
     retention(args)
     args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)
     if any(address.has_tls for address in metrics_addresses(args)) or has_tls_clients(args):
-        _check_files(args, "", "clients")
+        _check_files(args, ("cert_file", "key_file"), "clients connect by TLS")
     if not (is_alone(args) or has_plain_peers(args)):
-        _check_files(args, "peer_", "other members")
+        peer_files = ("peer_cert_file", "peer_key_file", "peer_trusted_ca_file")
+        _check_files(args, peer_files, "other members connect by mutual TLS")
 
 
-def _check_files(args: argparse.Namespace, prefix: str, who: str) -> None:
-    for name in ("cert_file", "key_file", "trusted_ca_file"):
-        if not getattr(args, prefix + name):
-            flag = (prefix + name).replace("_", "-")
-            raise FatalError(f"--{flag} is needed: {who} connect by mutual TLS")
+def _check_files(args: argparse.Namespace, names: Sequence[str], reason: str) -> None:
+    for name in names:
+        if not getattr(args, name):
+            raise FatalError(f"--{name.replace('_', '-')} is needed: {reason}")
 
 
 def has_tls_clients(args: argparse.Namespace) -> bool:

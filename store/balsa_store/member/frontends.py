@@ -129,6 +129,7 @@ class Frontends:
         gateway = JsonGateway(service, tokens, self._probes, JsonStreams(service, tokens).handlers(), calls)
         server = Server(gateway, args.max_concurrent_connections)
         server.extra_request_bytes = flags.extra_request_bytes(args)
+        server.origins = frozenset(origin.encode() for origin in flags.split(args.cors))
         server.keepalive_min_time_s = args.grpc_keepalive_min_time
         server.certificates_name_users = args.client_cert_auth
         server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)

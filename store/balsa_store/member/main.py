@@ -33,6 +33,7 @@ from balsa_store.api.probes import Probes
 from balsa_store.backup import etcd_directory, recovery
 from balsa_store.member import (
     config_file,
+    etcd_flags,
     flags,
     housekeeping,
     lone_member,
@@ -77,8 +78,14 @@ def main(argv: list[str]) -> int:
     # A cluster's members do not follow the shell that started it.
     environment = {} if watchdog.VARIABLE in os.environ else dict(os.environ)
     variable_flags = flags.of_environment(environment)
+    try:
+        argv, without_effect = etcd_flags.sift(argv, parser().flag_names())
+    except ValueError as error:
+        parser().error(str(error))
 
     async def warn_and_serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+        if without_effect:
+            log.warning("these flags have no effect", flags=",".join(without_effect))
         if not args.config_file:
             if unknown := flags.unknown_variables(environment):
                 log.warning("these variables have no effect", variables=",".join(unknown))
@@ -92,6 +99,11 @@ def main(argv: list[str]) -> int:
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     flags.check(args)
+    for (host, port), schemes in flags.client_listeners(args).items():
+        if "http" in schemes and host not in flags.LOOPBACK:
+            log.warning(
+                "serving client traffic insecurely; this is strongly discouraged!", address=f"{host}:{port}"
+            )
     _refuse_data_of_etcd(args)
     flags.choose_durability(args)
     new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
@@ -275,7 +287,7 @@ def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Rel
     if not flags.has_tls_clients(args):
         return None, []
     try:
-        context = server_context(args.cert_file, args.key_file, args.trusted_ca_file)
+        context = server_context(args.cert_file, args.key_file, args.trusted_ca_file or None)
     except CertsError as error:
         raise FatalError(str(error)) from error
     offer(context)

@@ -40,7 +40,7 @@ async def serve(
         for address in addresses:
             accept: Callable[[], asyncio.Protocol] = server.protocol
             if address.has_tls:
-                context = server_context(args.cert_file, args.key_file, args.trusted_ca_file)
+                context = server_context(args.cert_file, args.key_file, args.trusted_ca_file or None)
                 reloaders.append(Reloader(context, args.cert_file, args.key_file))
                 accept = tls_layer.accepting(server.protocol, context, _HANDSHAKE_TIMEOUT_S)
             listeners.append(await asyncio.get_running_loop().create_server(accept, sock=bind(address)))

@@ -87,7 +87,6 @@ def test_the_file_replaces_all_flags(tmp_path: Path, capsys) -> None:
         ("client-transport-security: {auto-tls: true}", "auto-tls is refused"),
         ("client-transport-security: {crl-file: revoked}", "crl-file is refused"),
         ("host-whitelist: a.example", "host-whitelist is refused"),
-        ("cors: https://a.example", "cors is refused"),
         ("auth-token: jwt,priv-key=k", "auth-token is refused"),
         ("enable-grpc-gateway: false", "enable-grpc-gateway is refused"),
         ("bcrypt-cost: 14", "bcrypt-cost is refused"),
@@ -178,7 +177,7 @@ def test_a_number_in_the_file_may_have_an_exponent(tmp_path) -> None:
 
 
 def test_a_file_may_ask_for_what_the_store_does_anyway(tmp_path, capsys) -> None:
-    text = "{cors: '*', proxy: 'off', auth-token: simple, tls-min-version: TLS1.2, enable-grpc-gateway: true}"
+    text = "{cors: '', proxy: 'off', auth-token: simple, tls-min-version: TLS1.2, enable-grpc-gateway: true}"
     (path := tmp_path / "etcd.yaml").write_text(text)
     assert config_file.expanded([f"--config-file={path}"]) == [f"--config-file={path}"]
     assert capsys.readouterr().err == ""

@@ -294,13 +294,12 @@ async def test_automatic_compaction(tmp_path: Path, tls: TlsFiles) -> None:
 
 BAD_STARTS = {
     "no certificate": (["--cert-file=/nowhere"], b"/nowhere"),
-    "plain HTTP": (["--listen-client-urls=http://192.0.2.1:1"], b"without TLS a member listens on"),
     "not in the cluster": (["--initial-cluster=other=https://127.0.0.1:1"], b"does not name this member"),
     "one URL twice": (
         ["--initial-cluster=m1=https://127.0.0.1:1,m2=https://127.0.0.1:1"],
         b"two members have the same URL",
     ),
-    "certificates off": (["--client-cert-auth=false"], b"cannot be turned off"),
+    "certificates without a CA": (["--trusted-ca-file=", "--client-cert-auth"], b"needs --trusted-ca-file"),
     "bad retention": (["--auto-compaction-retention=soon"], b"--auto-compaction-retention"),
     "joining": (["--initial-cluster-state=existing"], b"needs to know whom to ask"),
 }

@@ -9,7 +9,7 @@ import pytest
 
 from balsa_base.program import logs
 from balsa_base.program.process import FatalError
-from balsa_store.member import flags
+from balsa_store.member import etcd_flags, flags
 from tests.store.members import Cluster
 from tests.support.tables import outcome
 
@@ -71,12 +71,17 @@ def test_the_first_members(words: str, expected: object) -> None:
     [
         (CLIENTS, None),
         ("--listen-client-urls=http://[::1]:1", None),
-        ("--cert-file=c", "--key-file is needed: clients connect by mutual TLS"),
+        ("--cert-file=c", "--key-file is needed: clients connect by TLS"),
         ("--listen-client-urls=http://[::1]:1 --listen-client-fd=3", "--cert-file is needed"),
         (f"{CLIENTS} --peer-key-file=k", "--peer-cert-file is needed: other members connect"),
         (f"{CLIENTS} --initial-cluster=default=a,other=b", "--peer-cert-file is needed"),
         (f"{CLIENTS} --initial-cluster-state=existing --join-endpoints=a", "--peer-cert-file is needed"),
-        (f"{CLIENTS} --peer-client-cert-auth=false", "client certificates cannot be turned off"),
+        (f"{CLIENTS} --client-cert-auth=false --peer-client-cert-auth=false", None),
+        ("--cert-file=c --key-file=k", None),
+        ("--listen-client-urls=http://0.0.0.0:1", None),
+        ("--cert-file=c --key-file=k --client-cert-auth", "--client-cert-auth needs --trusted-ca-file"),
+        ("--cert-file=c --key-file=k --guest-ca-file=g", "--guest-ca-file needs --trusted-ca-file"),
+        ("--cert-file=c --key-file=k --record-requests", "--record-requests needs --trusted-ca-file"),
         (f"{CLIENTS} --auto-compaction-retention=soon", "--auto-compaction-retention: "),
         (
             "--listen-client-urls=https://a:port",
@@ -151,6 +156,30 @@ def test_a_variable_that_cannot_be_honoured_is_refused(setting):
     variable, value = setting.split("=")
     with pytest.raises(FatalError, match=f"{variable} is refused"):
         flags.unknown_variables({variable: value})
+
+
+@pytest.mark.parametrize(
+    ("line", "words", "without_effect"),
+    [
+        ("--enable-pprof --name a --max-wals 5", "--name a", "--enable-pprof --max-wals"),
+        ("-name=a -log-outputs stderr -v 4", "--name=a --v 4", "--log-outputs"),
+        ("--auth-token simple --enable-grpc-gateway", "", "--auth-token --enable-grpc-gateway"),
+        ("--quota-backend-bytes -1 --unknown x -h", "--quota-backend-bytes -1 --unknown x -h", ""),
+    ],
+)
+def test_a_command_line_of_etcd(line, words, without_effect):
+    assert etcd_flags.sift(line.split(), flags.parser().flag_names()) == (
+        words.split(),
+        without_effect.split(),
+    )
+
+
+@pytest.mark.parametrize(
+    "line", ["--enable-grpc-gateway=false", "-auth-token jwt", "--auto-tls", "--wal-dir /w"]
+)
+def test_a_flag_that_cannot_be_honoured_is_refused(line):
+    with pytest.raises(ValueError, match="is refused"):
+        etcd_flags.sift(line.split(), flags.parser().flag_names())
 
 
 def test_only_variables_without_effect_are_reported():

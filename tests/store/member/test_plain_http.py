@@ -24,6 +24,7 @@ async def port(tmp_path: Path) -> AsyncIterator[int]:
     clients, peers = free_port(), free_port()
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "balsa_store.member", f"--data-dir={tmp_path}/data"),
+        "--cors=https://app.example",
         *(
             f"--listen-client-urls=http://127.0.0.1:{clients}",
             f"--listen-peer-urls=https://127.0.0.1:{peers}",
@@ -63,12 +64,29 @@ async def test_both_protocols_on_one_port(port: int) -> None:
     assert (await ask(port, b"PRINT\r\n\r\n")).startswith(b"HTTP/1.1 400 ")
 
 
+@pytest.mark.integration
+async def test_only_the_pages_of_named_origins_are_served(port: int) -> None:
+    async def from_page(origin: str, line: str, body: str = "") -> bytes:
+        head = (
+            f"{line} HTTP/1.1\r\nOrigin: {origin}\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n"
+        )
+        return await ask(port, (head + body).encode())
+
+    allowed = b"\r\nAccess-Control-Allow-Origin: https://app.example\r\n"
+    for line in ("OPTIONS /v3/kv/put", "POST /v3/kv/put", "POST /v3/watch"):
+        assert (await from_page("https://other.example", line, '{"key":"aw=="}')).startswith(b"HTTP/1.1 403 ")
+    for line, body in (("OPTIONS /v3/watch", ""), ("POST /v3/lease/keepalive", '{"ID":1}')):
+        answer = await from_page("https://app.example", line, body)
+        assert answer.startswith(b"HTTP/1.1 200 ")
+        assert allowed in answer
+    answer = await from_page("https://app.example", "POST /v3/kv/range", '{"key":"aw=="}')
+    assert allowed in answer
+    assert b'"kvs"' not in answer
+
+
 @pytest.mark.parametrize(
     ("url", "why"),
     [
-        pytest.param(
-            "http://192.0.2.1:2379", "without TLS a member listens on 127.0.0.1 or", id="others reach it"
-        ),
         pytest.param("http://127.0.0.1", "is not https://HOST:PORT", id="no port"),
         pytest.param("ftp://127.0.0.1:1", "is not https://HOST:PORT", id="another scheme"),
     ],

@@ -29,13 +29,12 @@ def translated(line):
     [
         ("etcd --name=a --unsafe-no-fsync=true --log-level warn", "--name=a --log-level=warn", 1),
         ("etcd -name a -max-wals 3 --pre-vote --log-format=console", "--name=a", 3),
-        ("etcd --client-cert-auth=false --name=a", "--name=a", 1),
         (
             "kube-apiserver --max-mutating-requests-inflight=0 --max-requests-inflight=9",
             "--max-requests-inflight=9",
             1,
         ),
-        ("etcd --enable-v2=false --cors '*' --tls-min-version=TLS1.3", "", 3),
+        ("etcd --enable-v2=false --host-whitelist '*' --tls-min-version=TLS1.3", "", 3),
         ("kube-apiserver --endpoint-reconciler-type=none -v 4 --profiling", "--v=4 --profiling", 1),
         (
             "kube-apiserver --insecure-port=0 '' --event_ttl 1m --profiling ''",
@@ -118,7 +117,7 @@ def test_admission_control_names_all_plugins_that_run():
 @pytest.mark.parametrize(
     ("program", "hidden"),
     [
-        ("etcd", {"log-format", "client-cert-auth", "peer-client-cert-auth", "config-file"}),
+        ("etcd", {"log-format", "config-file"}),
         ("kube-apiserver", set()),
     ],
 )

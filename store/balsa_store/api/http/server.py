@@ -30,6 +30,10 @@ REQUEST_TIMEOUT_S = 30.0  # from the first byte of a request to its last
 _LATE_BODY_S = 2.0  # A stream that has been answered waits this long for the rest of its request.
 _WRITE_BYTES = 1024 * 1024  # this much is encrypted before other connections are served
 _PIPELINED_BYTES = 64 * 1024  # reading pauses while more than this waits behind the current request
+_CORS_HEADERS = (
+    b"Access-Control-Allow-Origin: %b\r\nVary: Origin\r\nAccess-Control-Allow-Methods: GET, POST, OPTIONS\r\n"
+    b"Access-Control-Allow-Headers: accept, authorization, content-type\r\n\r\n"
+)
 
 
 def head(status: int, content_type: str, length: int | None, keep_alive: bool = True) -> bytes:
@@ -95,6 +99,7 @@ class Server:
     _drained: asyncio.Event = field(default_factory=asyncio.Event)
     extra_request_bytes: int = 0  # by so much a request may exceed the usual limit
     certificates_name_users: bool = False
+    origins: frozenset[bytes] = frozenset()  # those of the web pages that may call it, or `*`
 
     def peer_name(self, transport: asyncio.BaseTransport) -> str:
         """Return the user whom the client's certificate names, or "". TLS has verified the certificate."""
@@ -138,6 +143,7 @@ class HttpConnection(asyncio.Protocol):
         self._stream: Stream | None = None
         self._path = b""  # of the request that `_task` serves
         self._peer_name = ""
+        self._origin: bytes | None = None  # of the web page that has sent the current request
         self._last_active = 0.0
         self._reading = True
         self._can_write = asyncio.Event()
@@ -208,7 +214,13 @@ class HttpConnection(asyncio.Protocol):
         if isinstance(event, Request):
             event.peer_name = self._peer_name
             event.client = self._client
+            self._origin = event.headers.get(b"origin")
+            # A browser sends a page's POST of plain text without asking first, so the server has to refuse it.
+            if self._origin is not None and self._server.origins.isdisjoint((self._origin, b"*")):
+                raise BadMessage(403, "this origin is not allowed; --cors names those that are")
         match event:
+            case Request() if self._origin is not None and event.method == b"OPTIONS":
+                self._answer_preflight()
             case Request() if event.path in self._server.application.streams:
                 self._stream = Stream(self, is_chunked=not event.is_http_10)
                 self._task = self._loop.create_task(self._run_stream(event, self._stream))
@@ -223,6 +235,18 @@ class HttpConnection(asyncio.Protocol):
                 self._stream.end()
             case _:
                 raise BadMessage(400, "a body without a request")
+
+    def _answer_preflight(self) -> None:
+        assert self._transport is not None
+        self._transport.write(self.for_origin(head(200, "text/plain", 0, keep_alive=False)))
+        self._transport.close()
+        self._transport = None
+
+    def for_origin(self, response_head: bytes) -> bytes:
+        """Let the web page that has sent the current request, if any, read the response."""
+        if self._origin is None:
+            return response_head
+        return response_head.removesuffix(b"\r\n") + _CORS_HEADERS % self._origin
 
     def _upgrade(self, name: bytes) -> None:
         transport = self._transport
@@ -244,7 +268,9 @@ class HttpConnection(asyncio.Protocol):
         body = b"" if request.method == b"HEAD" else response.body
         self._server.sent_bytes += len(body)
         length = len(response.body) + sum(map(len, response.rest)) if response.rest else len(response.body)
-        self._transport.write(head(response.status, response.content_type, length, keep_alive) + body)
+        self._transport.write(
+            self.for_origin(head(response.status, response.content_type, length, keep_alive)) + body
+        )
         if response.rest:
             with contextlib.suppress(ConnectionResetError):
                 for piece in response.rest:
@@ -386,9 +412,8 @@ class Stream:
     async def refuse(self, response: Response) -> None:
         """Send an ordinary HTTP error response instead of starting the stream, and end the request."""
         self._started = self._is_refused = True
-        await self._connection.write(
-            head(response.status, response.content_type, len(response.body), False) + response.body
-        )
+        start = head(response.status, response.content_type, len(response.body), False)
+        await self._connection.write(self._connection.for_origin(start) + response.body)
         self.lost.set()
 
     async def finish(self) -> None:
@@ -412,5 +437,5 @@ class Stream:
 
     def _head(self) -> bytes:
         if self._is_chunked:
-            return head(200, self.content_type, None)
-        return _head_start(200, self.content_type, keep_alive=False) + b"\r\n"
+            return self._connection.for_origin(head(200, self.content_type, None))
+        return self._connection.for_origin(_head_start(200, self.content_type, keep_alive=False) + b"\r\n")
