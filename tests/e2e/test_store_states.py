@@ -70,6 +70,10 @@ ROWS = (
     Row("store lock scratch-lock true", Needs.WRITES),
     Row("store elect scratch-election me", Needs.WRITES, runs_until="(?m)^me$"),
     Row("store compact 1", Needs.READS),
+    *(
+        Row(f"store {view}", Needs.READS)
+        for view in ("clients", "watches", "locks", "requests", "history own/0")
+    ),
     Row("store member list", Needs.READS),
     Row("store endpoint status --member store-1"),
     Row("store endpoint health --member store-1", Needs.WRITES),
