@@ -42,6 +42,7 @@ _TAKE_A_LEASE = frozenset({"LeaseGrant", "Lock", "Campaign"})
 _ONLY_READ = frozenset(
     {"Status", "MemberList", "Alarm", "Check", "Hash", "HashKV", "LeaseTimeToLive", "LeaseLeases", "Leader"}
     | {"Authenticate", "AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList"}
+    | {"LeaseKeepAlive", "Observe"}
 )
 
 
@@ -203,6 +204,30 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         recorder.add(self.reads_part, row)
         self._omits_until = recorder.count_reads(now, 1 + self._omitted_reads)
         self._omitted_reads = 0
+
+    def note_request(
+        self, method: str, service: StoreService, request: Any, refusal: RequestError | None = None
+    ) -> None:
+        """Record a request that does not pass through `serve`: it was refused before that, or it opens a stream."""
+        if (recorder := self.traffic.recorder) is None:
+            return
+        if service is not self._service:
+            self.note_user(service)
+        part, operations, revision, outcome, lease, ttl_s = self._summary(method, service, request, None)
+        if refusal is not None:
+            revision = 0
+            outcome = _outcome_of(refusal)
+        now = time.time()
+        start = now, now, self._encoded_client, method, operations, revision
+        recorder.add(part, (*start, outcome, not self.is_closing(), self.fault, lease, ttl_s))
+
+    def require_leader(self, method: str, service: StoreService, request: Any) -> None:
+        """Refuse and record a request that does not wait for a leader, if none is known. Raises NoLeader."""
+        try:
+            service.require_leader()
+        except RequestError as error:
+            self.note_request(method, service, request, error)
+            raise
 
     def renewed(self, service: StoreService, results: list[LeaseResult]) -> None:
         """Record the renewals that a LeaseKeepAlive stream is about to answer."""

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from aetcd.rpc import rpc_pb2 as pb
@@ -14,7 +15,10 @@ from balsa_store.client import request_record as r
 from balsa_store.client.login import Login
 from balsa_store.client.record_reader import Cursor
 from balsa_store.client.types import DeleteOp, PutOp, RangeOp
+from balsa_store.errors import NoLeader
 from balsa_store.member import flags
+from balsa_store.service import keep_alive
+from balsa_store.service.service import StoreService
 from balsa_store.traffic import connection, recorder
 from balsa_store.traffic.record_files import SEGMENT_BYTES
 from tests.store.api.grpc.peer import Peer, framed
@@ -90,6 +94,36 @@ async def test_an_error_is_the_outcome(store):
     (put,) = await store.recorded("Put")
     assert put.outcome == "etcdserver: requested lease not found"
     assert put.operations == (r.Operation("put", b"a", lease=5),)
+
+
+async def test_a_request_that_is_refused_for_want_of_a_leader_is_recorded(store, monkeypatch):
+    lease = (await store.user.lease_grant(60)).id
+    async with store.cluster.client(named_writes=True, request_timeout_s=1) as named:
+        await named.put(b"a", b"")
+        with monkeypatch.context() as patch:
+            patch.setattr(StoreService, "has_leader", False)
+            patch.setattr(keep_alive, "require_leader_after_election", AsyncMock(side_effect=NoLeader))
+            with pytest.raises(StoreError):
+                await named.put(b"named", b"")
+            with pytest.raises(StoreError):
+                await named.range(b"channel")
+            store.peer.open("Put", framed(pb.PutRequest(key=b"grpc")), end=True, hasleader="true")
+            store.peer.open("LeaseKeepAlive", framed(pb.LeaseKeepAliveRequest(ID=lease)), hasleader="true")
+            async with store.cluster.client(request_timeout_s=1) as fresh:
+                with pytest.raises(StoreError):
+                    await fresh.range(b"json")
+            await asyncio.sleep(10)
+    refused = [request for request in await store.recorded() if request.outcome == "etcdserver: no leader"]
+    keys = {operation.key for request in refused for operation in request.operations}
+    assert keys == {b"named", b"channel", b"grpc", b"json"}
+    assert "LeaseKeepAlive" in {request.method for request in refused}
+
+
+async def test_an_observer_of_an_election_is_recorded(store):
+    store.peer.open("/v3electionpb.Election/Observe", framed(b"\x0a\x04role"), end=True)
+    await asyncio.sleep(1)
+    (observe,) = await store.recorded("Observe")
+    assert observe.operations == (r.Operation("get", b"role/", b"role0"),)
 
 
 async def test_a_write_whose_client_has_given_up_is_applied_but_not_answered(store, monkeypatch):
@@ -296,4 +330,8 @@ async def test_a_standalone_member_keeps_no_record_unasked(tls, tmp_path):
 
 def test_a_record_that_nobody_could_read_is_refused():
     with pytest.raises(FatalError, match="--record-requests needs an https"):
-        flags.check(flags.parser().parse(["--record-requests", "--listen-client-urls=http://127.0.0.1:1"]))
+        flags.check(
+            flags.parser().parse(
+                ["--record-requests", "--trusted-ca-file=t", "--listen-client-urls=http://127.0.0.1:1"]
+            )
+        )

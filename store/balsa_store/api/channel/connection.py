@@ -125,7 +125,7 @@ class ChannelConnection(asyncio.Protocol):
         if request is None or kind not in (frames.CALL, frames.CALL_WITH_LEADER):
             raise BadRequest("the frame is no call")
         if kind == frames.CALL_WITH_LEADER:
-            self._service.require_leader()
+            self._client.require_leader(_METHODS[type(request)][1], self._service, request)
         return request
 
     # -- for the server --

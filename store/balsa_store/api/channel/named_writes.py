@@ -69,12 +69,12 @@ async def write(service: StoreService, calls: Calls, payload: bytes, client: Cli
         raise BadRequest(
             "a named write needs a request that writes: a put, deletion, transaction, compaction or lease"
         )
-    service.require_leader()
+    rpc, handler = row
+    method = rpc.partition("/")[2]
+    client.require_leader(method, service, request)
     if not service.machine.has(NAMED_WRITES) and not await _is_switched_on(service):
         raise SessionExpired
-    rpc, handler = row
     name = session, number, acknowledged
-    method = rpc.partition("/")[2]
     result = await calls.count(rpc, client.serve, method, lambda s, r: handler(s, r, name), service, request)
     if isinstance(result, LeaseResult):
         return codec.encode(codec.Done(result.revision, result.id, result.ttl_s))

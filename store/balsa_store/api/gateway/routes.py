@@ -172,12 +172,13 @@ class JsonGateway:
         self._in_flight += 1
         try:
             message = decode(kind, request.body)
-            if request.headers.get(b"grpc-metadata-hasleader") == b"true":
-                self._service.require_leader()
             # A client whose token has expired may still send it.
             is_login = request.path.endswith(b"/auth/authenticate")
             service = self._service if is_login else json_auth.caller_of(self._service, self._tokens, request)
-            response = await request.client.serve(_METHOD_NAMES[request.path], handler, service, message)
+            method = _METHOD_NAMES[request.path]
+            if request.headers.get(b"grpc-metadata-hasleader") == b"true":
+                request.client.require_leader(method, service, message)
+            response = await request.client.serve(method, handler, service, message)
             header = encode.encode_header(self._service.header(getattr(response, "revision", None)))
             if long_answers.is_long(response):
                 return Response(200, b"", rest=await service.paced(encode.encode_long_kv(header, response)))

@@ -129,6 +129,7 @@ class JsonStreams:
                     request.client.renewed(service, results)
                     await stream.write(b"".join(map(self._renewal, results)))
         except RequestError as error:
+            request.client.note_request("LeaseKeepAlive", service, None, error)
             await stream.write(error_line(error))
 
     def _renewal(self, result: LeaseResult) -> bytes:
@@ -142,14 +143,17 @@ class JsonStreams:
         task = asyncio.current_task()
         assert task is not None
         stream.on_lost_callback = partial(_cancel, task)
-        name = decode(LeaderRequest, await incoming.next() or b"{}").name
-        observed = Concurrency(self._for_caller(request)).observe(name, _wants_leader(request))
+        message = decode(LeaderRequest, await incoming.next() or b"{}")
+        service = self._for_caller(request)
+        request.client.note_request("Observe", service, message)
+        observed = Concurrency(service).observe(message.name, _wants_leader(request))
         try:
             async with aclosing(observed):
                 async for record in observed:
                     fields = encode.encode_header(self._service.header()), encode.encode_record(record)
                     await stream.write(b'{"result":{"header":%b,"kv":%b}}\n' % fields)
         except RequestError as error:
+            request.client.note_request("Observe", service, message, error)
             await stream.write(error_line(error))
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:

@@ -12,6 +12,7 @@ from balsa_store.api.grpc.auth_rows import leader
 from balsa_store.api.grpc.call import Call, CallReset, framed
 from balsa_store.api.grpc.unary import health, read_message
 from balsa_store.mvcc import messages as kv
+from balsa_store.mvcc.errors import RequestError
 from balsa_store.service import messages as m
 from balsa_store.service.auth_messages import LeaderRequest
 from balsa_store.service.concurrency import Concurrency
@@ -29,11 +30,16 @@ async def keep_alive(service: StoreService, call: Call) -> None:
             raise CallReset
         return None if (message := call.take()) is None else read_message(m.LeaseIdRequest, message).id
 
-    async with aclosing(renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)) as answers:
-        async for results in answers:
-            call.client.renewed(service, results)
-            header = encode.header_field(service.header())
-            await call.send_framed(b"".join(framed(encode.lease(header, renewal)) for renewal in results))
+    answers = renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)
+    try:
+        async with aclosing(answers):
+            async for results in answers:
+                call.client.renewed(service, results)
+                header = encode.header_field(service.header())
+                await call.send_framed(b"".join(framed(encode.lease(header, renewal)) for renewal in results))
+    except RequestError as error:
+        call.client.note_request("LeaseKeepAlive", service, None, error)
+        raise
     call.finish()
 
 
@@ -70,9 +76,14 @@ async def snapshot(service: StoreService, call: Call) -> None:
 async def observe(service: StoreService, call: Call) -> None:
     message = await call.next()
     request = read_message(LeaderRequest, message or b"")
-    async with aclosing(Concurrency(service).observe(request.name, call.wants_leader)) as records:
-        async for record in records:
-            await call.send(leader(encode.header_field(service.header()), record))
+    call.client.note_request("Observe", service, request)
+    try:
+        async with aclosing(Concurrency(service).observe(request.name, call.wants_leader)) as records:
+            async for record in records:
+                await call.send(leader(encode.header_field(service.header()), record))
+    except RequestError as error:
+        call.client.note_request("Observe", service, request, error)
+        raise
 
 
 async def watch_health(service: StoreService, call: Call) -> None:

@@ -89,11 +89,12 @@ async def answer_to(
 ) -> Answer:
     kind, handler, encoder = row
     request = read_message(kind, message)
+    method = _METHOD_NAMES[head.path]
     if wants_leader(head):
-        service.require_leader()
+        client.require_leader(method, service, request)
     if kind in _NEED_VOTER and not getattr(request, "serializable", False):
         service.require_voter()
-    response = await client.serve(_METHOD_NAMES[head.path], handler, service, request, stream_id)
+    response = await client.serve(method, handler, service, request, stream_id)
     revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
     header = encode.header_field(service.header(revision))  # None means the current revision
     if long_answers.is_long(response):
