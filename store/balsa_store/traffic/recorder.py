@@ -29,7 +29,7 @@ from balsa_store.traffic.record_files import SEGMENT_BYTES, RecordFiles
 
 LIMITS_BYTES = {r.WRITES: 8 * 1024 * 1024, r.READS: 6 * 1024 * 1024, r.BALSA: 2 * 1024 * 1024}
 MAX_KEY_BYTES = 256  # These two limits apply to an entry that is longer than `MAX_ROW_BYTES`.
-MAX_OPERATIONS = 128
+MAX_OPERATIONS = 256  # By default, a transaction has at most 128 comparisons and 128 operations.
 MAX_ROW_BYTES = 16 * 1024
 _MAX_BLOCK_BYTES = SEGMENT_BYTES // 8
 _MAX_WAITING_ROWS = 200  # in one part
@@ -162,9 +162,11 @@ def _truncated(row: Fields) -> Fields:
     fields = [*row, *r.Row.__struct_defaults__[len(row) - len(r.Row.__struct_fields__) :]][
         : _TRUNCATED_AT + 1
     ]
-    fields[_OPERATIONS_AT] = [
+    operations = row[_OPERATIONS_AT]
+    kept = [
         tuple(field[:MAX_KEY_BYTES] if isinstance(field, bytes) else field for field in operation)
-        for operation in islice(row[_OPERATIONS_AT], MAX_OPERATIONS)
+        for operation in islice(operations, MAX_OPERATIONS)
     ]
-    fields[_TRUNCATED_AT] = True
+    fields[_OPERATIONS_AT] = kept
+    fields[_TRUNCATED_AT] = kept != list(operations)
     return tuple(fields)

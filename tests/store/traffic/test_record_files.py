@@ -143,7 +143,7 @@ def entries(recorder):
 
 async def test_a_long_entry_is_cut_and_says_so(tmp_path):
     recorder = Recorder("m1", tmp_path)
-    operations = [("put", b"k" * 100_000)] * 200
+    operations = [("put", b"k" * 100_000)] * 300
     recorder.add(r.WRITES, (1.0, 1.0, encoded(r.Client("a")), "Txn", operations, 7))
     (request,) = entries(recorder)
     assert request.operations == (r.Operation("put", b"k" * MAX_KEY_BYTES),) * MAX_OPERATIONS

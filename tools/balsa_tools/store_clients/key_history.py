@@ -124,6 +124,11 @@ def _changes_by(
     deletions = [change for change in by_revision.get(request.revision, ()) if change.is_delete]
     if request.method in _END_A_LEASE:
         yield from (change for change in deletions if change.lease == request.lease)
+    if request.is_truncated and request.method not in _WITHOUT_REVISION:
+        # Its keys may be cut or missing, but a revision has only one writer.
+        for revision in {it.revision or request.revision for it in request.operations if _changes_keys(it)}:
+            yield from by_revision.get(revision, ())
+        return
     for operation in request.operations:
         is_delete = operation.kind == "delete"
         if request.method in _WITHOUT_REVISION:
@@ -141,9 +146,15 @@ def _changes_by(
             yield KeyChange(operation.key, request.revision, True)
 
 
+def _changes_keys(operation: r.Operation) -> bool:
+    return operation.kind == "put" or (operation.kind == "delete" and operation.count > 0)
+
+
 def _may_have_written(key: bytes, range_end: bytes, after_revision: int, row: r.Row) -> bool:
     if row.revision <= after_revision:
         return False
+    if row.is_truncated:
+        return True
     writes = (operation for operation in row.operations if operation.kind in ("put", "delete"))
     return row.method in _END_A_LEASE or any(operation.overlaps(key, range_end) for operation in writes)
 

@@ -10,9 +10,10 @@ import pytest
 
 from balsa_launcher.errors import ClusterError
 from balsa_store import own_client
-from balsa_store.client import StoreClient, lock_queue
+from balsa_store.client import Compare, StoreClient, lock_queue
 from balsa_store.client.live_clients import WatchState
 from balsa_store.client.request_record import Client
+from balsa_store.client.types import PutOp
 from balsa_tools.commands import parser, suggestions
 from balsa_tools.commands.store.guard import Guard
 from balsa_tools.why import render, watchers
@@ -168,6 +169,22 @@ async def test_a_store_without_any_answer_is_an_error(shell):
     await shell.cluster.members[0].kill()
     with pytest.raises(ClusterError, match="cannot ask the store about its clients"):
         await shell.run("clients")
+
+
+async def test_history_names_the_writer_of_the_largest_transaction(shell):
+    keys = [b"/orders/%064d" % number for number in range(128)]
+    await shell.user.txn([Compare.version(key, "=", 0) for key in keys], [PutOp(key, b"") for key in keys])
+    (change,) = await shell.documents(f"history {keys[-1].decode()}")
+    assert change["request"]["method"] == "Txn"
+    assert "truncated" not in change["request"]
+
+
+async def test_history_does_not_take_the_start_of_a_long_key_for_a_key(shell):
+    key = "/long/" + "x" * 20_000
+    await shell.user.put(key.encode(), b"")
+    for keys in (key, "/long/ --prefix"):
+        (change,) = await shell.documents(f"history {keys}")
+        assert (change["key"], change["request"]["method"]) == (key, "Put")
 
 
 def watching(behind, stalled_s, is_compacted=False, is_balsa=False):
