@@ -52,3 +52,10 @@ def test_why_names_a_watcher_that_is_frozen(own: Cluster) -> None:
         finally:
             watcher.kill()
     assert "no problem" in own.balsa("why")
+
+
+def test_a_fault_of_all_clients_spares_the_saving_of_the_cluster(own: Cluster, tmp_path: Path) -> None:
+    own.balsa("up", "--store-only", "--stores=1")
+    as_owner(own, "user", "add", "ann:password")
+    own.balsa("chaos", "inject", "client-cut", "all")
+    assert "1 user" in own.balsa("save", str(tmp_path / "saved"))

@@ -19,7 +19,7 @@ import orjson
 from balsa_base.program.overload import stretched
 from balsa_base.program.process import FatalError
 from balsa_certs.errors import CertsError
-from balsa_store import certificate_login
+from balsa_store import certificate_login, own_client
 from balsa_store.auth.messages import AuthState
 from balsa_store.backup import snapshot_file
 from balsa_store.backup.snapshot_file import BadSnapshot
@@ -84,7 +84,7 @@ async def _statuses(access: Access) -> dict[str, StatusResponse]:
     async def status(url: str) -> StatusResponse | None:
         # The download reports any problem with this member or with the flags.
         with suppress(StoreError, ValueError, FatalError, CertsError):
-            tls = credentials.context(access) if url.startswith("https:") else None
+            tls = own_client.marked(credentials.context(access)) if url.startswith("https:") else None
             async with StoreClient([url], tls) as client:
                 return await client.status(url, stretched(_STATUS_TIMEOUT_S))
         return None
@@ -112,7 +112,7 @@ def _best_first(endpoints: list[str], statuses: dict[str, StatusResponse]) -> li
 def _connector(access: Access, url: SplitResult, timeout_s: float) -> _Connect:
     if url.scheme == "http":
         return partial(HTTPConnection, url.hostname or "", url.port, timeout=timeout_s)
-    tls = credentials.context(access)
+    tls = own_client.marked(credentials.context(access))
     return partial(HTTPSConnection, url.hostname or "", url.port, context=tls, timeout=timeout_s)
 
 
