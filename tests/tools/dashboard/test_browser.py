@@ -313,6 +313,7 @@ def confirm(page: Page, shown: str, button: str = "Apply") -> None:
 async def test_the_editor_keeps_its_text_and_all_values_and_reports_a_conflict(tmp_path: Path) -> None:
     api, board = OneObject(), a_board(1)
     spec = {"id": 1234567890123456789, "a": "DEL \x7f\x85", "b": "x\u2028\ny\n", "c": "1e1_0", "replicas": 2}
+    spec["script"] = "the last line of the editor\n"
     api.change(spec=spec)
     board.load("deployments", {"u": WEB})
 

@@ -45,9 +45,10 @@ export class Spec {
     try {
       const object = await readObject(this.world, this.kind, this.row);
       delete object.metadata.managedFields;
-      this.yaml = yaml(this.hides ? withoutValues(object) : object);
+      const lines = yaml(this.hides ? withoutValues(object) : object);
+      this.yaml = `${lines}\n`; // Without it, a text in the last field would lose its line end.
       this.edit.hidden = this.hides || !this.world.isLive || !placeOf(this.kind, this.world.catalog);
-      this.text.replaceChildren(...(this.yaml.length > MAX_COLOURED_CHARS ? [this.yaml] : highlighted(this.yaml).map(lineNode)));
+      this.text.replaceChildren(...(lines.length > MAX_COLOURED_CHARS ? [lines] : highlighted(lines).map(lineNode)));
     } catch (error) {
       setText(this.text, error.message);
     }
