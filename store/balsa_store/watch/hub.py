@@ -67,6 +67,7 @@ class WatchHub:
         self._by_key: dict[bytes, list[Spec]] = {}  # groups that watch one key
         self._ranges = RangeIndex()  # groups that watch a range
         self._streams: dict[WatchStream, None] = {}
+        self._uncounted: set[WatchStream] = set()
         self._gathered: dict[Spec, Batch] | None = None  # each group's events of an unfinished revision
         self._compacted = store.compact_revision  # the last compaction that the watchers were told of
         self._late: dict[Spec, None] = {}  # groups that were formed after a part of that revision was matched
@@ -80,19 +81,23 @@ class WatchHub:
 
     @property
     def streams(self) -> int:
-        return len(self._streams)
+        return len(self._streams) - len(self._uncounted)
 
     # -- streams and watchers --
 
-    def open_stream(self, on_ready: Callable[[], None]) -> WatchStream:
+    def open_stream(self, on_ready: Callable[[], None], is_counted: bool = True) -> WatchStream:
+        """Open a stream. One that is not counted in `streams` takes no place from the clients."""
         stream = WatchStream(on_ready)
         self._streams[stream] = None
+        if not is_counted:
+            self._uncounted.add(stream)
         return stream
 
     def close_stream(self, stream: WatchStream) -> None:
         for id in list(stream.watchers):
             self._remove(stream, id)
         self._streams.pop(stream, None)
+        self._uncounted.discard(stream)
 
     def create(
         self,

@@ -31,7 +31,7 @@ class _NextChange:
     def __init__(self, hub: WatchHub, spec: Spec) -> None:
         self.news = asyncio.Event()
         self._hub = hub
-        self._stream = hub.open_stream(self.news.set)
+        self._stream = hub.open_stream(self.news.set, is_counted=False)
         self._has_happened = False
         self.revision = 0  # that of the first change, once it is known
         hub.create(self._stream, spec, 0, progress_notify=False)
