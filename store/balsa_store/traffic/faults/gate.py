@@ -20,7 +20,9 @@ MAX_HELD_BYTES = 64 * 1024 * 1024  # for all connections of a member; the one th
 # reconnects again and again must not take all places, so what further such connections have sent is lost.
 MAX_HELD_ENDS = 256
 SILENT = math.inf
-_INBOUND, _OUTBOUND = 0, 1  # their places in `Delays`
+# These are the places of the directions in `Delays`.
+_INBOUND = 0
+_OUTBOUND = 1
 _ITEM_OVERHEAD_BYTES = 256
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 

@@ -177,7 +177,7 @@ class Injector:
 
     def _delays(self, connection: ClientConnection) -> Delays:
         delays = [armed.delays(connection) for armed in self._selecting(connection)]
-        return Delays(sum(each.inbound_s for each in delays), sum(each.outbound_s for each in delays))
+        return Delays(sum(delay.inbound_s for delay in delays), sum(delay.outbound_s for delay in delays))
 
     def _note_held(self, connection: ClientConnection) -> None:
         for armed in self._selecting(connection):

@@ -158,7 +158,9 @@ class CompactWatch(ArmedFault):
     def _break_or_release(self, compact_revision: int) -> None:
         """Reset the connections of the withheld watches that a compaction hits, and let the others catch up."""
         hit = {
-            each.watches.connection for each in self._withheld.values() if each.resumes_at < compact_revision
+            withheld.watches.connection
+            for withheld in self._withheld.values()
+            if withheld.resumes_at < compact_revision
         }
         for watcher, withheld in self._withheld.items():
             withheld.change.close()
