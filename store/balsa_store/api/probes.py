@@ -10,6 +10,7 @@ import orjson
 
 from balsa_store.api.http.server import Response
 from balsa_store.api.metrics import Metrics
+from balsa_store.errors import Corrupt
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import RangeRequest
 from balsa_store.raft.interface import Role
@@ -71,7 +72,11 @@ class Probes:
             if not serializable:
                 self._service.require_leader()
             request = RangeRequest(HEALTH_KEY, count_only=True, serializable=serializable)
-            await self._service.as_member().range(request)
+            try:
+                await self._service.as_member().range(request)
+            except Corrupt:  # The alarm has a check of its own, and a restart would not end it.
+                if not serializable:
+                    await self._service.linearize()
         except RequestError as error:
             return f"RANGE ERROR:{error}"
         return None

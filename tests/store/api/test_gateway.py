@@ -179,6 +179,14 @@ async def test_a_learner_is_alive_but_not_ready(cluster: Cluster, monkeypatch: p
     assert b"[-]non_learner failed: not supported for learner\n" in responses[1].body
 
 
+async def test_a_member_is_alive_but_not_ready_under_the_corrupt_alarm(tmp_path: Path, tls: TlsFiles) -> None:
+    """A restart does not end the alarm, so a liveness probe must not ask for one."""
+    async with running_cluster(tmp_path, tls) as cluster:
+        await ask(cluster, "POST", "/v3/maintenance/alarm", b'{"action":"ACTIVATE","alarm":"CORRUPT"}')
+        paths = ("/livez", "/readyz", "/readyz?exclude=data_corruption", "/health", "/health?exclude=CORRUPT")
+        assert [(await ask(cluster, "GET", path)).status for path in paths] == [200, 503, 200, 503, 200]
+
+
 async def test_only_the_head_is_asked_for(cluster: Cluster) -> None:
     """A body would be read as the beginning of the next answer."""
     port = int(cluster.urls[0].rsplit(":", 1)[1])
