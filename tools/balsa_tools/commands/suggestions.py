@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 
 # What users of kind, k3d, minikube and Docker type, by its first words. `other_tools` is asked first.
 ELSEWHERE = {
@@ -43,6 +45,7 @@ _STORE_SWITCHES = (
     "--insecure-transport",
     "--insecure-discovery",
 )
+_LONG_FLAG_WITH_ONE_DASH = re.compile(r"-(?!w[a-z]*$)[a-z][a-z0-9-]+(=.*)?")  # but not -wjson
 _ONLY_IN_ETCDCTL = (
     "auth",
     "user",
@@ -92,7 +95,10 @@ def store_command_position(words: Sequence[str]) -> int | None:
     """Return the position of the first word that asks for help, or is neither a flag nor the value of one."""
     from balsa_base.program import go_flags
 
-    first = go_flags.first_word(words, _STORE_SWITCHES)
+    # These may be the flags of a member. As in etcd, they can have one dash, and a switch has no value.
+    spelled = [f"-{word}" if _LONG_FLAG_WITH_ONE_DASH.fullmatch(word) else word for word in words]
+    switches = [word for word, after in pairwise(spelled) if after.startswith("--") and word != "--password"]
+    first = go_flags.first_word(spelled, (*_STORE_SWITCHES, *switches))
     return next((position for position, word in enumerate(words[:first]) if word in HELP_FLAGS), first)
 
 

@@ -164,6 +164,20 @@ def test_words_are_read_as_by_etcdctl(line, expected):
     assert {name: getattr(parse(line), name) for name in expected} == expected
 
 
+@pytest.mark.parametrize(
+    ("line", "position"),
+    [
+        ("-name a -wal-dir d", None),
+        ("--enable-pprof --name a", None),
+        ("--client-cert-auth -trusted-ca-file ca.crt", None),
+        ("-wjson get k", 1),
+        ("--password --secret get k", 2),
+    ],
+)
+def test_a_value_of_a_member_s_flag_is_not_taken_for_a_command(line, position):
+    assert suggestions.store_command_position(line.split()) == position
+
+
 def test_an_unknown_command_gets_one_line(capsys):
     with pytest.raises(SystemExit, match="2"):
         parse("gte greeting")
