@@ -72,7 +72,7 @@ ROWS = (
     Row("store compact 1", Needs.READS),
     *(
         Row(f"store {view}", Needs.READS)
-        for view in ("clients", "watches", "locks", "requests", "history own/0")
+        for view in ("clients", "watches", "locks", "requests", "history own/plain")
     ),
     Row("store member list", Needs.READS),
     Row("store endpoint status --member store-1"),
