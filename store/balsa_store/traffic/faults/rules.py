@@ -83,15 +83,15 @@ def reads(request: object) -> list[kv.RangeRequest]:
     if not isinstance(request, kv.TxnRequest):
         return []
     operations = [operation.request for operation in (*request.success, *request.failure)]
-    found = [operation for operation in operations if isinstance(operation, kv.RangeRequest)]
-    return found if len(found) == len(operations) else []
+    ranges = [operation for operation in operations if isinstance(operation, kv.RangeRequest)]
+    return ranges if len(found) == len(operations) else []
 
 
 def accepts_stale(prefix: bytes, request: object) -> bool:
     """Tell whether a request reads below a prefix, and a member may answer it without asking the leader."""
-    found = reads(request)
-    is_serializable = all(read.serializable for read in found)
-    return is_serializable and any(overlaps(prefix, read.key, read.range_end) for read in found)
+    ranges = reads(request)
+    is_serializable = all(read.serializable for read in ranges)
+    return is_serializable and any(overlaps(prefix, read.key, read.range_end) for read in ranges)
 
 
 def reads_before(revision: int, request: object, response: object) -> bool:
