@@ -84,7 +84,7 @@ def reads(request: object) -> list[kv.RangeRequest]:
         return []
     operations = [operation.request for operation in (*request.success, *request.failure)]
     ranges = [operation for operation in operations if isinstance(operation, kv.RangeRequest)]
-    return ranges if len(found) == len(operations) else []
+    return ranges if len(ranges) == len(operations) else []
 
 
 def accepts_stale(prefix: bytes, request: object) -> bool:
