@@ -44,15 +44,15 @@ def test_any_number_of_saved_runs_share_a_table(sim):
     save(sim, "slower", 500, 490, 510, 500)
     assert sim.balsa("bench --saved main alike slower") == text("""
         store-put
-        RUN     CLIENTS    PER SECOND      P50      P99  ERRORS  RATIO                    LIMITED BY
-        main         16  1,000 ± 10 %  1.00 ms  4.00 ms       0                           round trips
-        alike        16    920 ±  5 %  1.09 ms  4.35 ms       0  0.92 × (noise, p=0.229)  round trips
-        slower       16    500 ±  2 %  2.00 ms  8.00 ms       0  0.50 × (p=0.029)         round trips
+        RUN     CLIENTS    PER SECOND             P50             P99  ERRORS  RATIO                    P50 RATIO       P99 RATIO       LIMITED BY
+        main         16  1,000 ± 10 %  1.00 ms ± 10 %  4.00 ms ± 10 %       0                                                           round trips
+        alike        16    920 ±  5 %  1.09 ms ±  6 %  4.35 ms ±  6 %       0  0.92 × (noise, p=0.229)  1.09 × (noise)  1.09 × (noise)  round trips
+        slower       16    500 ±  2 %  2.00 ms ±  2 %  8.00 ms ±  2 %       0  0.50 × (p=0.029)         2.00 ×          2.00 ×          round trips
         Figures are medians, and ± is half the range of the repeats.
         A difference is noise unless the Mann-Whitney U test gives p < 0.05.
 
         Compared.
-    """)
+    """)  # noqa: E501 - the table is that wide
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """The rank test, and all that `--max-regression` must not pass."""
 
+import csv
 import json
 import random
 
@@ -119,3 +120,46 @@ def test_what_cannot_be_checked_does_not_pass(sim, name, change, reason):
     (sim.directory / name).write_text(json.dumps(run))
     output = sim.balsa(GATE)
     assert (reason in output, output.endswith("exit 1\n")) == (True, True), output
+
+
+def save_latencies(sim, name, p50_ms, p99_ms, rate):
+    save(sim, name, *BASELINE[: len(p50_ms)])
+    run = json.loads((sim.directory / name).read_text())
+    for result, p50, p99 in zip(run["results"], p50_ms, p99_ms, strict=True):
+        result["step"]["rate"] = rate
+        result["latency_ms"] = {"p50": p50, "p99": p99}
+    (sim.directory / name).write_text(json.dumps(run))
+
+
+USUAL, TWICE = (10, 11, 9, 10), (20, 22, 18, 20)
+
+
+@pytest.mark.parametrize(
+    ("p50_ms", "p99_ms", "rate", "fails", "said"),
+    [
+        (TWICE, USUAL, 1000, True, "has a 100% higher p50 latency than main"),
+        (USUAL, TWICE, 1000, True, "has a 100% higher p99 latency than main"),
+        (TWICE[:1], USUAL[:1], 1000, True, "too few repeats to test"),
+        (USUAL[:1], TWICE[:1], 1000, False, "a rise of p99 counts only if the rank test confirms it"),
+        ((8, 8, 20, 20), USUAL, 1000, False, "the rank test finds no difference"),
+        ((10, 20, 20), USUAL[:3], 1000, False, "the ranges of the repeats overlap"),
+        (TWICE, TWICE, 0, False, "latency is checked only at a fixed --rate"),
+        ((5, 5, 5, 5), USUAL, 1000, False, "no drop in throughput or rise in latency of more than 10%"),
+    ],
+)
+def test_latency_is_judged_at_a_fixed_rate(sim, p50_ms, p99_ms, rate, fails, said):
+    save_latencies(sim, "main", USUAL[: len(p50_ms)], USUAL[: len(p50_ms)], rate)
+    save_latencies(sim, "branch", p50_ms, p99_ms, rate)
+    output = sim.balsa(GATE)
+    assert said in output
+    assert ("Latency has regressed" in output) == fails
+    assert output.endswith("exit 1\n") == fails
+
+
+def test_programs_get_the_ratio_and_the_range_of_the_latency(sim):
+    save_latencies(sim, "main", USUAL, USUAL, 1000)
+    save_latencies(sim, "branch", TWICE, USUAL, 1000)
+    sim.balsa(f"{GATE} --csv table")
+    _, row = csv.DictReader((sim.directory / "table").read_text().splitlines())
+    expected = {"least_p50_ms": 18, "most_p50_ms": 22, "p50_ratio": 2, "p50_p_value": 2 / 70, "p99_ratio": 1}
+    assert {name: float(row[name]) for name in expected} == expected

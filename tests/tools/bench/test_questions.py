@@ -5,13 +5,14 @@ import json
 import re
 from argparse import Namespace
 from collections import Counter
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from balsa_base.program import durability
 from balsa_store.member import flags
-from balsa_tools.bench import etcd, limits, loads, meter, plan, quotas, variants
+from balsa_tools.bench import etcd, limits, loads, meter, plan, quotas, result, variants
 from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.division import Part
 from balsa_tools.bench.grpc import GrpcClient
@@ -209,10 +210,35 @@ def test_each_operation_has_its_latency(sim, servers, repeats):
     assert "read-modify-write" in (sim.directory / "r").read_text()
 
 
-@pytest.mark.parametrize("size", [plan.MIN_KEY_BYTES, 1024])
-def test_keys_have_the_chosen_size(size):
-    space = KeySpace(Server([], None), "abcdef-4194304-abcd")
-    assert len(space.view([], size).key(7)) == size
+def test_values_have_all_sizes_of_their_range():
+    sent = requests("store-put", 100, size=[plan.SizeRange(10, 13)])
+    assert {len(put[2]) for _, put in sent} == {10, 11, 12, 13}
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("store-put --size 2KiB-100", "has to begin with the smaller size"),
+        ("store-put --key-size 19-64", "at least 20 bytes"),
+        ("store-put --size 100-", "is not a size"),
+        ("api-create --size 4KiB-8KiB", "api-create takes no range for --size"),
+        ("store-put --members rotate --encoding json", "--members rotate needs gRPC"),
+    ],
+)
+def test_impossible_sizes_and_rotations_are_refused(sim, flags, message):
+    output = sim.balsa(f"bench {flags}")
+    assert message in output
+    assert output.endswith("exit 2\n")
+
+
+def test_a_file_of_format_5_opens(sim, request):
+    output = sim.balsa(f"bench --saved '{request.path.with_name('saved-5.json')}'")
+    assert "store-put, 100 to 1,024 B, keys of 20 to 64 B, rotating among members" in output
+
+
+@pytest.mark.parametrize("choice", [{"max_size_bytes": 300}, {"max_key_bytes": 64}, {"members": "rotate"}])
+def test_ranges_and_rotation_need_format_5(choice):
+    assert result.format_of([replace(plan.step("store-put"), **choice)]) == 5
 
 
 def test_a_file_of_format_3_opens(sim, request):

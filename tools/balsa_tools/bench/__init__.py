@@ -4,6 +4,7 @@ what to measure   plan.py (pure): the workloads and their steps; loads/ has thei
 a whole cluster   cluster_load/
 the target        targets.py; connection.py, http1.py and grpc.py speak to it; etcd.py has the store's messages
                   members.py chooses the leader or followers; multiplexing.py lets clients share a connection
+                  rotation.py sends a client's requests to all members in turn
 the generator     generator.py drives the clients; tally.py and histogram.py (pure) count
 its processes     workers.py starts and combines them, worker.py is one; division.py (pure) divides the load
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written

@@ -7,14 +7,13 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
 from balsa_base.program.overload import Deadline
-from balsa_tools.bench.connection import REQUEST_TIMEOUT_S, Client, Failed, Server
+from balsa_tools.bench.connection import EXPIRED_CODES, REQUEST_TIMEOUT_S, Client, Failed, Server
 from balsa_tools.bench.generator import cancel
 
 RETRY_S, RETRY_INTERVAL_S = 15.0, 0.2
 WORKERS = 16
 # These HTTP and gRPC codes are retried; 0 means that there was no answer.
 TRANSIENT_CODES = (0, 429, 500, 502, 503, 504, 2, 4, 14)
-EXPIRED_CODES = (401, 16)
 
 T = TypeVar("T")
 C = TypeVar("C", bound=Client[Any])

@@ -18,6 +18,36 @@ from balsa_tools.bench.plan import Step
 from balsa_tools.bench.result import PERCENTILES, Outcome, Result
 
 OUTAGE_PERCENTILES = ("p50", "p90", "p99", "max")
+LATENCIES = ("p50", "p99")
+_MORE_REPEATS = "Use more repeats to be sure"
+
+
+@dataclass(frozen=True, slots=True)
+class Latency:
+    """One percentile of the latency, in each measurement of a row and of its baseline. A list is empty if too many
+    of its measurements had too few requests for the percentile."""
+
+    name: str
+    values_ms: Sequence[float]
+    baseline_ms: Sequence[float] = ()
+
+    @property
+    def spread(self) -> float | None:
+        return _spread(self.values_ms)
+
+    @property
+    def ratio(self) -> float | None:
+        if not self.values_ms or not self.baseline_ms or not median(self.baseline_ms):
+            return None
+        return median(self.values_ms) / median(self.baseline_ms)
+
+    @property
+    def p_value(self) -> float | None:
+        return samples.p_value(self.values_ms, self.baseline_ms)
+
+    @property
+    def is_noise(self) -> bool | None:
+        return None if (p_value := self.p_value) is None else p_value >= samples.ALPHA
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +82,7 @@ class Row:
     @property
     def spread(self) -> float | None:
         """Return half the range of the throughput, as a share of its median. One measurement has none."""
-        least, most = self.bounds
-        return (most - least) / 2 / self.per_s if len(self.results) > 1 and self.per_s else None
+        return _spread([result.per_s for result in self.results])
 
     @property
     def failed(self) -> int:
@@ -98,6 +127,13 @@ class Row:
 
     def latency_ms(self, name: str) -> float | None:
         return _median(each.supported_ms(name) for each in self.results)
+
+    def latency(self, name: str) -> Latency:
+        ours, baseline = (
+            _known(result.supported_ms(name) for result in (row.results if row else ()))
+            for row in (self, self.baseline)
+        )
+        return Latency(name, ours, baseline)
 
     def fault_latency_ms(self, name: str) -> float | None:
         """Return a percentile of the latency during a fault; of several faults, during the worst."""
@@ -177,35 +213,55 @@ def gated(found: Sequence[Row]) -> list[Row]:
     return [each for each in compared if each.baseline and (not each.run or each.baseline.run != each.run)]
 
 
-def regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
-    """Describe each row that has lost more than this share of its baseline's throughput, unless that is noise."""
+@dataclass(frozen=True, slots=True)
+class Regression:
+    """A figure of a row that is worse than its baseline's by more than the tolerated share."""
+
+    row: Row
+    change: str
+    is_latency: bool
+    is_tested: bool  # There were enough repeats for the rank test.
+    excuse: str | None  # why the row passes nevertheless
+
+    def describe(self, tolerated: float) -> str:
+        if self.excuse:
+            return f"{self.row} has {self.change}. That passes, because {self.excuse}."
+        doubt = "" if self.is_tested else " There are too few repeats to test whether that is noise."
+        return f"{self.row} has {self.change}; --max-regression allows {tolerated * 100:g}%.{doubt}"
+
+
+def regressions(found: Sequence[Row], tolerated: float) -> Iterator[Regression]:
+    """Yield each loss of throughput and each rise of latency that exceeds this share of the baseline's figure."""
     for row in gated(found):
-        if (loss := _loss(row, tolerated)) and not _may_be_noise(row):
-            doubt = (
-                " There are too few repeats to test whether that is noise." if row.is_noise is None else ""
-            )
-            yield f"{row} has {loss}; --max-regression allows {tolerated * 100:g}%.{doubt}"
+        assert row.baseline is not None
+        if row.ratio is not None and row.ratio < 1 - tolerated:
+            change = f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
+            excuse = _noise(row.is_noise, ranges_overlap=row.bounds[1] >= row.baseline.bounds[0])
+            yield Regression(row, change, False, row.is_noise is not None, excuse)
+            if not row.step.rate:
+                continue  # Clients that wait for each answer get less done only if the latency has risen.
+        for latency in map(row.latency, LATENCIES):
+            if latency.ratio is not None and latency.ratio > 1 + tolerated:
+                change = f"a {latency.ratio - 1:,.0%} higher {latency.name} latency than {row.baseline}"
+                yield Regression(row, change, True, latency.is_noise is not None, _excuse(row, latency))
 
 
-def unconfirmed_regressions(found: Sequence[Row], tolerated: float) -> Iterator[str]:
-    """Describe each row that has lost more than this share of the throughput, but passes as possible noise."""
-    for row in gated(found):
-        if (loss := _loss(row, tolerated)) and _may_be_noise(row):
-            why = "the rank test finds no difference" if row.is_noise else "the ranges of the repeats overlap"
-            yield f"{row} has {loss}. That passes, because {why}. Use more repeats to be sure."
+def _excuse(row: Row, risen: Latency) -> str | None:
+    """Return why a rise of the latency does not fail the gate, or None if it does."""
+    if not row.step.rate:  # The two runs then put different loads on the server.
+        return "latency is checked only at a fixed --rate"
+    if risen.name != "p50" and risen.is_noise is None:  # A single stall of the machine can multiply it.
+        return f"a rise of {risen.name} counts only if the rank test confirms it. {_MORE_REPEATS}"
+    return _noise(risen.is_noise, ranges_overlap=min(risen.values_ms) <= max(risen.baseline_ms))
 
 
-def _loss(row: Row, tolerated: float) -> str:
-    if row.ratio is None or row.ratio >= 1 - tolerated:
-        return ""
-    return f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
-
-
-def _may_be_noise(slower: Row) -> bool:
-    """Ask the rank test. If there are too few repeats for it, tell whether their ranges overlap."""
-    if slower.is_noise is not None:
-        return slower.is_noise
-    return slower.baseline is not None and slower.bounds[1] >= slower.baseline.bounds[0]
+def _noise(is_noise: bool | None, ranges_overlap: bool) -> str | None:
+    """Return why a difference may be noise, or None. The ranges decide only if the rank test cannot."""
+    if is_noise:
+        return f"the rank test finds no difference. {_MORE_REPEATS}"
+    if is_noise is None and ranges_overlap:
+        return f"the ranges of the repeats overlap. {_MORE_REPEATS}"
+    return None
 
 
 def document(row: Row) -> dict[str, Any]:
@@ -233,6 +289,18 @@ def document(row: Row) -> dict[str, Any]:
         "outages_s": row.outages_s,
         "store_version": row.results[0].store_version or None,
         "distribution": row.step.distribution or None,
+        **{key: value for name in LATENCIES for key, value in _latency_fields(row.latency(name)).items()},
+        "max_size_bytes": row.step.max_size_bytes or None,
+    }
+
+
+def _latency_fields(latency: Latency) -> dict[str, float | None]:
+    name = latency.name
+    return {
+        f"least_{name}_ms": min(latency.values_ms, default=None),
+        f"most_{name}_ms": max(latency.values_ms, default=None),
+        f"{name}_ratio": _rounded(latency.ratio),
+        f"{name}_p_value": latency.p_value,
     }
 
 
@@ -243,11 +311,19 @@ def _stable_title(step: Step) -> str:
     return (current if plan.with_earlier_distribution(current) == step else step).title
 
 
-def _median(values: Iterable[float | None]) -> float | None:
-    """Return the median, or None if half the values are unknown: those are the slow measurements."""
+def _known(values: Iterable[float | None]) -> list[float]:
+    """Return the known values, or none if half the values are unknown: those are the slow measurements."""
     given = list(values)
     known = [each for each in given if each is not None]
-    return median(known) if 2 * len(known) > len(given) else None
+    return known if 2 * len(known) > len(given) else []
+
+
+def _median(values: Iterable[float | None]) -> float | None:
+    return median(known) if (known := _known(values)) else None
+
+
+def _spread(values: Sequence[float]) -> float | None:
+    return (max(values) - min(values)) / 2 / median(values) if len(values) > 1 and median(values) else None
 
 
 def _rounded(value: float | None) -> float | None:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from balsa_base.program import output
 from balsa_launcher.wording import counted
 from balsa_tools.bench import comparison, pairing, report, samples
-from balsa_tools.bench.comparison import Row
+from balsa_tools.bench.comparison import LATENCIES, Latency, Row
 from balsa_tools.bench.plan import Step
 from balsa_tools.bench.result import Outcome
 from balsa_tools.bench.text import NONE, milliseconds, operations
@@ -20,8 +20,15 @@ from balsa_tools.report.chart import Curve, distributions, number
 from balsa_tools.report.markup import Markup, tag
 
 CSV_MARK = re.compile(rb"run,workload,")
-_TEXTS = ("run", "workload", "store", "ratio", "limited by")  # the other columns are numbers
-_LATENCIES = ("p50", "p99")
+_LATENCY_RATIOS = {f"{name} ratio": name for name in LATENCIES}
+_TEXTS = (
+    "run",
+    "workload",
+    "store",
+    "ratio",
+    *_LATENCY_RATIOS,
+    "limited by",
+)  # the other columns are numbers
 _COLOURS = 6
 _FORMULA = ("=", "+", "-", "@", "\t", "\r")  # a spreadsheet would compute a cell that begins so
 
@@ -74,13 +81,17 @@ def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
         **{name: [_setting(each, name) for each in rows] for name in _varied(rows)},
         "clients": [str(each.step.clients) for each in rows],
         "per second": [_throughput(each) for each in rows],
-        **{name: [milliseconds(each.latency_ms(name)) for each in rows] for name in _LATENCIES},
+        **{name: [_latency(row, name) for row in rows] for name in LATENCIES},
         **_fault_columns(rows),
         "errors": [f"{each.failed:,}" for each in rows],
         "ratio": [_ratio(each) for each in rows],
+        **{
+            heading: [_latency_ratio(row.latency(name)) for row in rows]
+            for heading, name in _LATENCY_RATIOS.items()
+        },
         "limited by": [each.limited_by or NONE for each in rows],
     }
-    for name in ("workload", "run", "ratio"):
+    for name in ("workload", "run", "ratio", *_LATENCY_RATIOS):
         if len(set(columns[name])) == 1:
             del columns[name]
     if all(each.outages_s for each in rows):
@@ -109,7 +120,7 @@ def _fault_columns(rows: Sequence[Row]) -> dict[str, list[str]]:
     prefix = "outage "
     for name in comparison.OUTAGE_PERCENTILES:
         if set(lengths_s := [each.outage_s(name) for each in rows]) != {None}:
-            heading = f"outage {name}" if name in _LATENCIES else prefix + name
+            heading = f"outage {name}" if name in LATENCIES else prefix + name
             columns[heading], prefix = [milliseconds(each and each * 1e3) for each in lengths_s], ""
     return columns
 
@@ -119,13 +130,26 @@ def _varied(rows: Sequence[Row]) -> list[str]:
 
 
 def _throughput(row: Row) -> str:
-    return number(row.per_s) + ("" if row.spread is None else f" ± {row.spread * 100:2.0f} %")
+    return number(row.per_s) + _spread(row.spread)
+
+
+def _latency(row: Row, name: str) -> str:
+    return milliseconds(row.latency_ms(name)) + _spread(row.latency(name).spread)
+
+
+def _spread(share: float | None) -> str:
+    return "" if share is None else f" ± {share * 100:2.0f} %"
+
+
+def _latency_ratio(latency: Latency) -> str:
+    return "" if latency.ratio is None else f"{latency.ratio:.2f} ×{' (noise)' if latency.is_noise else ''}"
 
 
 def _ratio(row: Row) -> str:
     if row.ratio is None:
         return ""
-    if (p_value := row.p_value) is None:
+    # At a fixed rate that both runs have reached, the rank test would only compare rounding errors.
+    if (p_value := row.p_value) is None or (row.step.rate and round(row.ratio, 2) == 1):
         return f"{row.ratio:.2f} ×"
     chance = "p<0.001" if p_value < 0.001 else f"p={p_value:.3f}"
     return f"{row.ratio:.2f} × ({'noise, ' if row.is_noise else ''}{chance})"
@@ -144,7 +168,7 @@ def _notes(rows: Sequence[Row]) -> Iterator[str]:
     yield from _notes_on_etcd(rows)
     if any(each.spread is not None for each in rows):
         yield "Figures are medians, and ± is half the range of the repeats."
-    if any(each.is_noise for each in rows):
+    if any(row.is_noise or any(row.latency(name).is_noise for name in LATENCIES) for row in rows):
         yield f"A difference is noise unless the Mann-Whitney U test gives p < {samples.ALPHA}."
     if any(each.baseline and each.is_noise is None for each in rows):
         yield f"Too few repeats to tell a difference from noise; use --repeat {samples.ADVISED_REPEATS} or more."

@@ -1,6 +1,6 @@
 """The base of the load generator's HTTP/1.1 and gRPC clients, which have one connection and one request at a time.
 
-Nothing is retried, since the generator counts what a client would see. After a failure, the next request opens a
+They retry nothing, since the generator counts what a client would see. After a failure, the next request opens a
 connection to the next URL. A general client would need about as much CPU time for a request as the server does.
 """
 
@@ -19,6 +19,7 @@ from balsa_base.transport import tls_layer
 
 REQUEST_TIMEOUT_S = 10.0
 TIMEOUT, LOST = "timeout", "connection lost"
+EXPIRED_CODES = (401, 16)  # With these HTTP and gRPC codes, a server refuses a token.
 
 
 class Failed(Exception):
@@ -41,6 +42,15 @@ class Server:
     # An etcd may serve HTTP apart from gRPC. This maps each of `urls` to that member's URL for HTTP.
     http_urls: Mapping[str, str] = field(default_factory=dict)
     _contexts: dict[str, ssl.SSLContext] = field(default_factory=dict)
+    _renewal: asyncio.Task[str] | None = field(default=None, init=False)
+
+    async def replace_token(self, refused: str) -> None:
+        """Fetch a new token, unless that has happened since `refused` was sent. Clients that ask at the same time
+        share one login. Raises Failed."""
+        if self.renew_token and self.token == refused:
+            if self._renewal is None or self._renewal.done():
+                self._renewal = asyncio.create_task(asyncio.to_thread(self.renew_token))
+            self.token = await asyncio.shield(self._renewal)
 
     def for_http(self) -> Server:
         """Return the server as its HTTP clients reach it."""

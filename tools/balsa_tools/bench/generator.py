@@ -19,13 +19,14 @@ from pathlib import Path
 from time import monotonic
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
-from balsa_tools.bench.connection import Client, Failed
+from balsa_tools.bench.connection import EXPIRED_CODES, Client, Failed
 from balsa_tools.bench.division import Part
 from balsa_tools.bench.tally import Success, Tally
 
 BACKOFF_S = 0.02  # a closed loop pauses after a failure, or it would spin on a refused connection
 THROTTLED_S = 1.0  # after 429 Too Many Requests: the least that an API server's Retry-After asks for
 STOP_GRACE_S = 1.0  # for the requests that are under way when a run is interrupted
+_MAX_LOGINS = 2  # for one request; the first new token may be another client's, and older than the restart
 
 C = TypeVar("C", bound=Client[Any])
 
@@ -41,6 +42,7 @@ class Load(Generic[C]):
     fill_bytes = 0  # about how much the preparation adds to the store's history
     first_s: float | None = None  # the latency of the first request, where that has to fill a cache
     grants_leases = False  # If true, its requests grant leases, which the cleanup may have to revoke.
+    logs_in_again = False  # If true, a request whose token is refused is repeated with a new token.
     part = Part()
     connections = 0  # If this is set, client n uses connection n modulo this number.
     written = 0  # Every watcher is owed an event for each of these acknowledged writes.
@@ -230,6 +232,9 @@ class Generator:
     async def _send(self, client: Client[Any]) -> None:
         load, tally, rate = self._load, self._load.tally, self._pace.rate
         tickets, max_requests = self._peers.tickets, self._pace.max_requests
+        request = (
+            self._request_with_login if load.logs_in_again and client.server.renew_token else load.request
+        )
         while (began_s := monotonic()) < tally.to_s and (ticket := next(tickets)) < max_requests:
             if rate:
                 due_s = self._start_s + ticket / rate
@@ -242,7 +247,7 @@ class Generator:
             self._sent += 1
             sent_s = monotonic() if rate else began_s
             try:
-                operation = await load.request(client, next(load.numbers), began_s)
+                operation = await request(client, next(load.numbers), began_s)
             except Failed as error:
                 tally.fail(error.kind, monotonic())
                 pause_s = THROTTLED_S if error.code == HTTPStatus.TOO_MANY_REQUESTS else BACKOFF_S
@@ -250,6 +255,20 @@ class Generator:
             else:
                 if not load.counts_itself:
                     tally.succeed(began_s, client.answered_s(), sent_s, operation)
+
+    async def _request_with_login(self, client: Client[Any], number: int, began_s: float) -> str | None:
+        """Send a request, and repeat it with a new token if needed, as etcd's clients do. A restarted member has
+        forgotten all tokens. The login counts towards the request's latency."""
+        for _ in range(_MAX_LOGINS):
+            token = client.server.token
+            try:
+                return await self._load.request(client, number, began_s)
+            except Failed as error:
+                if error.code not in EXPIRED_CODES:
+                    raise
+            await client.server.replace_token(token)
+            number = next(self._load.numbers)  # The refused request may have done its first steps.
+        return await self._load.request(client, number, began_s)
 
 
 async def cancel(*tasks: asyncio.Future[Any]) -> None:

@@ -38,8 +38,8 @@ class GrpcConnection(Connection, Http2Endpoint):
             (":authority", parts.netloc),
             ("content-type", "application/grpc"),
             ("te", "trailers"),
-            *([("token", token)] if token else []),
         ]
+        self._token = token
         self._encoder, self._decoder = hpack.Encoder(), HpackDecoder(MAX_HEADERS_BYTES)
         self._blocks: dict[str, bytes] = {}
         self._messages = bytearray()
@@ -50,6 +50,12 @@ class GrpcConnection(Connection, Http2Endpoint):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self.send_output(self.transport.write)
+
+    def use_token(self, token: str) -> None:
+        """Send this token with later calls."""
+        if token != self._token:
+            self._token = token
+            self._blocks.clear()
 
     def call(self, method: str, message: bytes, on_message: OnMessage | None) -> asyncio.Future[bytes]:
         """Send a gRPC request on a new HTTP/2 stream, and return a future for its answer. With `on_message`
@@ -65,7 +71,8 @@ class GrpcConnection(Connection, Http2Endpoint):
 
     def _header_block(self, method: str) -> bytes:
         """Encode the headers as Go's client does: once in full, and then as indexes of HPACK's table."""
-        block = self._encoder.encode([(":method", "POST"), (":path", method), *self._headers])
+        token = [("token", self._token)] if self._token else []
+        block = self._encoder.encode([(":method", "POST"), (":path", method), *self._headers, *token])
         if all(byte & 0x80 for byte in block):
             self._blocks[method] = block
         else:  # the table has grown, so the indexes have moved
@@ -133,7 +140,9 @@ class GrpcClient(Client[GrpcConnection]):
 
     async def call(self, method: str, message: bytes) -> bytes:
         """Make a unary gRPC call with an encoded message, and return the encoded answer. Raises Failed."""
-        return await (self.free() or await self.connected()).call(method, message, None)
+        connection = self.free() or await self.connected()
+        connection.use_token(self.server.token)
+        return await connection.call(method, message, None)
 
     async def stream(self, method: str, message: bytes, on_message: OnMessage) -> None:
         """Send one message, and pass each answer to `on_message`. Raises Failed when the stream ends."""

@@ -4,10 +4,10 @@ store has."""
 from __future__ import annotations
 
 import copy
-import itertools
 import re
 import secrets
-from collections.abc import Iterable
+import zlib
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 
@@ -17,9 +17,11 @@ from balsa_tools.bench import chores, etcd
 from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.grpc import GrpcClient
 from balsa_tools.bench.http1 import HttpClient
+from balsa_tools.bench.plan import READABLE_KEY_BYTES
 from balsa_tools.chaos import owner
 
 ROOT = b"/balsa-bench/"
+_SHORT_ROOT = ROOT + b"\x80"  # The prefixes of short keys begin here, after all readable prefixes.
 MAX_ABANDONED = 100  # at most this many key spaces are found at a time
 FILL_KEYS, FILL_BYTES = 100, 512 * 1024  # in one transaction; etcd takes 128 operations and 1.5 MiB
 DEFAULT_QUOTA_BYTES = 2 * 1024**3
@@ -41,14 +43,12 @@ async def abandoned(server: Server, timeout_s: float) -> list[KeySpace]:
     found, start = [], ROOT
     with GrpcClient(server, timeout_s=timeout_s) as client:
         for _ in range(MAX_ABANDONED):
-            key = etcd.read_bytes(
-                await client.call(etcd.RANGE, etcd.range_(start, prefix_end(ROOT), 1)), 2, 1
-            )
+            key = etcd.read_bytes(await client.call(etcd.RANGE, etcd.range_(start, _SHORT_ROOT, 1)), 2, 1)
             if not key:
                 break
             run, slash, _rest = key.removeprefix(ROOT).partition(b"/")
             if slash and owner.is_abandoned(run.decode(errors="replace")):
-                found.append(KeySpace(server, run.decode()))
+                found.append(KeySpace(server, run.decode(), may_have_short_keys=True))
             start = prefix_end(ROOT + run + slash) if slash else key + b"\0"
     return found
 
@@ -68,33 +68,54 @@ async def room_bytes(server: Server) -> int | None:
 
 
 class KeySpace:
-    def __init__(self, server: Server, run: str) -> None:
+    """A run's keys have its ID in their prefix. Keys that are too short for that have a hash of the ID instead, and
+    one key with the whole ID then lets `abandoned` find the run."""
+
+    def __init__(self, server: Server, run: str, may_have_short_keys: bool = False) -> None:
         self.server = server
         self.prefix = ROOT + run.encode() + b"/"
         self.end = prefix_end(self.prefix)
         self.leases: set[int] = set()  # these leases may have been granted and are not revoked yet
         self.first_lease = secrets.randbits(62) + 1
         self._digits = 8
+        self._paddings = 1  # the number of different sizes that keys have
+        self._short_prefix = ROOT + (zlib.crc32(run.encode()) >> 8 | 1 << 23).to_bytes(3)
+        self._may_have_short_keys = may_have_short_keys
 
     def __str__(self) -> str:
         return f"the keys below {self.prefix.decode()}"
 
     def key(self, number: int) -> bytes:
-        return b"%b%0*d" % (self.prefix, self._digits, number)
+        """Return the key with this number. Keys sort as their numbers do."""
+        if self.prefix == self._short_prefix:
+            key = self.prefix + number.to_bytes(self._digits)
+        else:
+            key = b"%b%0*d" % (self.prefix, self._digits, number)
+        return key if self._paddings == 1 else key + b"x" * (zlib.crc32(b"%d" % number) % self._paddings)
 
-    def view(self, urls: Iterable[str], key_bytes: int) -> KeySpace:
-        """Return this key space as one measurement uses it: through these members, and with keys of this size."""
+    async def view(self, urls: Iterable[str], key_bytes: int, max_key_bytes: int = 0) -> KeySpace:
+        """Return this key space as one measurement uses it: through these members, and with keys of these sizes.
+        Raises Failed."""
         view = copy.copy(self)
         view.server = replace(self.server, urls=list(urls))
-        view._digits = max(self._digits, key_bytes - len(self.prefix))
+        if 0 < key_bytes < READABLE_KEY_BYTES:
+            self._may_have_short_keys = True
+            with GrpcClient(view.server) as client:
+                await ask(client, etcd.PUT, etcd.put(self.prefix, b""))
+            view.prefix = self._short_prefix
+            view.end = prefix_end(view.prefix)
+        if key_bytes:
+            view._digits = key_bytes - len(view.prefix)
+            view._paddings = max(max_key_bytes - key_bytes, 0) + 1
         return view
 
-    async def fill(self, count: int, value: bytes) -> None:
+    async def fill(self, count: int, next_value: Callable[[], bytes], max_value_bytes: int) -> None:
         async def write(client: GrpcClient, first: int) -> None:
-            keys = map(self.key, range(first, min(first + at_once, count)))
-            await ask(client, etcd.TXN, etcd.puts(zip(keys, itertools.repeat(value))))
+            numbers = range(first, min(first + at_once, count))
+            await ask(client, etcd.TXN, etcd.puts((self.key(number), next_value()) for number in numbers))
 
-        at_once = max(1, min(FILL_KEYS, FILL_BYTES // (len(value) + len(self.key(0)))))
+        max_key_bytes = len(self.key(0)) + self._paddings - 1
+        at_once = max(1, min(FILL_KEYS, FILL_BYTES // (max_value_bytes + max_key_bytes)))
         await chores.for_each(GrpcClient, self.server, range(0, count, at_once), write)
 
     async def find_leases(self) -> None:
@@ -110,6 +131,9 @@ class KeySpace:
         await chores.for_each(GrpcClient, self.server, list(self.leases), self._revoke)
         self.first_lease += _LEASE_IDS
         with GrpcClient(self.server) as client:
+            if self._may_have_short_keys:
+                short_keys = etcd.range_(self._short_prefix, prefix_end(self._short_prefix))
+                await ask(client, etcd.DELETE_RANGE, short_keys)
             await ask(client, etcd.DELETE_RANGE, etcd.range_(self.prefix, self.end))
 
     empty = remove

@@ -18,7 +18,7 @@ from balsa_launcher.errors import ClusterError
 from balsa_tools.bench import etcd
 from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.grpc import GrpcClient
-from balsa_tools.bench.plan import ALL_MEMBERS, LEADER, Step
+from balsa_tools.bench.plan import ALL_MEMBERS, LEADER, ROTATE, Step
 
 _STATUS_TIMEOUT_S = 2.0
 
@@ -31,11 +31,12 @@ class Role(StrEnum):
 
 async def choose(store: Server, choice: str) -> dict[str, Role]:
     """Return the URLs of the chosen members with their roles, the leader first. Raises ClusterError."""
-    if choice == ALL_MEMBERS and len(store.urls) == 1:
+    uses_all = choice in (ALL_MEMBERS, ROTATE)
+    if uses_all and len(store.urls) == 1:
         return {store.urls[0]: Role.UNKNOWN}
     roles = await asyncio.gather(*(_role(replace(store, urls=[url])) for url in store.urls))
     members = dict(zip(store.urls, roles, strict=True))
-    if choice == ALL_MEMBERS:
+    if uses_all:
         return dict(sorted(members.items(), key=lambda member: member[1] is not Role.LEADER))
     wanted = Role.LEADER if choice == LEADER else Role.FOLLOWER
     if wanted not in roles:
@@ -44,7 +45,9 @@ async def choose(store: Server, choice: str) -> dict[str, Role]:
 
 
 def clients_by_role(members: Mapping[str, Role], step: Step) -> dict[str, int]:
-    """Count the clients that begin at the leader, and at followers."""
+    """Count the clients that begin at the leader, and at followers. A rotating client belongs to no member."""
+    if step.members == ROTATE:
+        return {}
     roles = list(members.values())
     connections = (client % (step.connections or step.clients) for client in range(step.clients))
     return dict(Counter(roles[connection % len(roles)].value for connection in connections))

@@ -107,12 +107,14 @@ class SharedConnection(GrpcConnection):
 
 
 class Channel(Client[SharedConnection]):
-    """Holds the connection of several clients, and replaces it after a failure."""
+    """Holds the connection of several clients, and replaces it after a failure. With `url`, it stays with that
+    member."""
 
     ALPN = GrpcClient.ALPN
 
-    def __init__(self, server: Server, index: int) -> None:
+    def __init__(self, server: Server, index: int, url: str = "") -> None:
         super().__init__(server, index)
+        self._url = url
         self._connecting: asyncio.Task[SharedConnection] | None = None
         self._latest: SharedConnection | None = None
 
@@ -130,6 +132,9 @@ class Channel(Client[SharedConnection]):
             raise Failed(LOST)
         return connection
 
+    async def _open(self, url: str) -> SharedConnection:
+        return await super()._open(self._url or url)
+
     def _new_connection(self, url: str) -> SharedConnection:
         self._latest = SharedConnection(url, self.server.token, self._timeout_s)
         return self._latest
@@ -145,6 +150,7 @@ class ChannelClient(GrpcClient):
 
     async def call(self, method: str, message: bytes) -> bytes:
         connection = self._channel.free() or await self._channel.connected()
+        connection.use_token(self.server.token)
         stream = self._stream if self._keeps_stream and connection is self._connection else 0
         request = connection.send(method, message, self._keeps_stream, stream)
         self._connection, self._stream = connection, request.stream

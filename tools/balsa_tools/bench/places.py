@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from balsa_base.program.overload import stretched
 from balsa_launcher.errors import ClusterError
@@ -61,8 +63,18 @@ async def _reach_store(target: Target, store: Server, timeout_s: float, remarks:
     remarks += [f"A member of the store was left out: {each}." for each in causes]
     store.urls = list(good)
     if login := target.login:
-        store.renew_token = lambda: asyncio.run(_log_in(store, login, REQUEST_TIMEOUT_S))
+        store.renew_token = partial(_log_in_again, replace(store, renew_token=None, _contexts={}), login)
     return next(iter(good.values()))
+
+
+def _log_in_again(store: Server, login: tuple[str, str]) -> str:
+    """Log in at the first member that answers. `store` stays unchanged, so that it can be pickled for a worker.
+    Raises Failed."""
+    *others, last = (replace(store, urls=[url], _contexts={}) for url in store.urls)
+    for member in others:
+        with suppress(Failed):
+            return asyncio.run(_log_in(member, login, stretched(ANSWER_TIMEOUT_S)))
+    return asyncio.run(_log_in(last, login, REQUEST_TIMEOUT_S))
 
 
 async def _log_in(store: Server, login: tuple[str, str], timeout_s: float) -> str:

@@ -17,9 +17,10 @@ PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
 POD, CONFIG_MAP = KINDS = ("pod", "configmap")
 LINEARIZABLE, SERIALIZABLE = CONSISTENCIES = ("linearizable", "serializable")
 UNIFORM, ZIPFIAN, LATEST, SCRAMBLED = DISTRIBUTIONS = ("uniform", "zipfian", "latest", "scrambled")
-ALL_MEMBERS, LEADER, FOLLOWERS = MEMBERS = ("all", "leader", "followers")
-_MEMBERS_TITLES = {LEADER: "to the leader", FOLLOWERS: "to followers"}
-MIN_KEY_BYTES = 41  # A key has the run's prefix of up to 33 bytes, and eight digits.
+ALL_MEMBERS, LEADER, FOLLOWERS, ROTATE = MEMBERS = ("all", "leader", "followers", "rotate")
+_MEMBERS_TITLES = {LEADER: "to the leader", FOLLOWERS: "to followers", ROTATE: "rotating among members"}
+READABLE_KEY_BYTES = 41  # Such a key has the run's prefix of up to 33 bytes, and eight digits.
+MIN_KEY_BYTES = 20  # A shorter key has /balsa-bench/, three bytes for the run, and four for its number.
 STORE_MIX, MIX, SCAN_KEYS = "store-mix", "80:15:5", 100
 CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
 VALUE_BYTES = 256
@@ -140,6 +141,9 @@ class Step:
     members: str = ALL_MEMBERS
     key_bytes: int = 0  # With 0, keys are not padded.
     connections: int = 0  # With 0, each client has its own.
+    # If one of these is set, sizes are spread evenly from `size_bytes` or `key_bytes` up to it.
+    max_size_bytes: int = 0
+    max_key_bytes: int = 0
 
     @property
     def title(self) -> str:
@@ -147,6 +151,7 @@ class Step:
         clients."""
         usual = step(self.workload)
         is_store = WORKLOADS[self.workload].side == STORE
+        has_other_size = self.size_bytes != usual.size_bytes or self.max_size_bytes
         words = (
             self.workload,
             self.phase,
@@ -156,8 +161,8 @@ class Step:
             counted(self.pods, "pod") if self.pods else "",
             self.kind if self.kind != usual.kind else "",
             self.encoding if not is_store or self.encoding != usual.encoding else "",
-            f"{self.size_bytes:,} B" if self.size_bytes != usual.size_bytes else "",
-            f"keys of {self.key_bytes:,} B" if self.key_bytes else "",
+            _sizes(self.size_bytes, self.max_size_bytes) if has_other_size else "",
+            f"keys of {_sizes(self.key_bytes, self.max_key_bytes)}" if self.key_bytes else "",
             counted(self.objects, "object") if self.objects != usual.objects else "",
             counted(self.watchers, "watcher") if self.watchers else "",
             f"at {self.rate:g}/s" if self.rate else "",
@@ -170,6 +175,10 @@ class Step:
         return f"{self.title}, {self.clients} client{'' if self.clients == 1 else 's'}"
 
 
+def _sizes(least_bytes: int, most_bytes: int) -> str:
+    return f"{least_bytes:,} to {most_bytes:,} B" if most_bytes else f"{least_bytes:,} B"
+
+
 def step(name: str) -> Step:
     """Return the parameters for measuring the named benchmark workload with all its defaults."""
     it = WORKLOADS[name]
@@ -180,13 +189,19 @@ def step(name: str) -> Step:
 
 
 @dataclass(frozen=True, slots=True)
+class SizeRange:
+    least_bytes: int
+    most_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
 class Choices:
     """The options of a command line; empty or 0 where it has none."""
 
     clients: Sequence[int] = ()
     encoding: Sequence[str] = ()
     kind: Sequence[str] = ()
-    size: int | Sequence[int] = 0
+    size: int | Sequence[int | SizeRange] = 0
     objects: int = 0
     watchers: Sequence[int] = ()
     rate: float | Sequence[float] = 0.0
@@ -195,7 +210,7 @@ class Choices:
     mix: Sequence[str] = ()
     distribution: Sequence[str] = ()
     members: Sequence[str] = ()
-    key_size: Sequence[int] = ()
+    key_size: Sequence[int | SizeRange] = ()
     connections: Sequence[int] = ()
 
 
@@ -228,6 +243,10 @@ def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE,
     for planned in found:
         if planned.connections and planned.encoding == JSON:
             raise BadUsage("--connections needs gRPC, so it cannot be combined with --encoding json")
+        if planned.members == ROTATE and planned.encoding == JSON:
+            raise BadUsage("--members rotate needs gRPC, so it cannot be combined with --encoding json")
+        if planned.max_size_bytes and WORKLOADS[planned.workload].side != STORE:
+            raise BadUsage(f"{planned.workload} takes no range for --size; only the store's workloads do")
         if planned.connections > planned.clients:
             raise BadUsage(f"{planned}: --connections cannot be more than --clients")
     return found
@@ -274,6 +293,11 @@ def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
         "clients": choices.clients,
     }
     lists = {field: each if isinstance(each, Sequence) else [each] for field, each in options.items() if each}
-    return [
-        replace(usual, **dict(zip(lists, each, strict=True))) for each in itertools.product(*lists.values())
-    ]
+    return [_with(usual, dict(zip(lists, each, strict=True))) for each in itertools.product(*lists.values())]
+
+
+def _with(usual: Step, values: dict[str, Any]) -> Step:
+    for field in ("size_bytes", "key_bytes"):
+        if isinstance(sizes := values.get(field), SizeRange):
+            values |= {field: sizes.least_bytes, f"max_{field}": sizes.most_bytes}
+    return replace(usual, **values)

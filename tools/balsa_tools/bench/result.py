@@ -13,7 +13,7 @@ import msgspec
 from balsa_tools.bench import pairing
 from balsa_tools.bench.generator import Measured
 from balsa_tools.bench.histogram import Histogram
-from balsa_tools.bench.plan import ALL_MEMBERS, SCRAMBLED, SERIALIZABLE, WORKLOADS, BadUsage, Step
+from balsa_tools.bench.plan import ALL_MEMBERS, ROTATE, SCRAMBLED, SERIALIZABLE, WORKLOADS, BadUsage, Step
 from balsa_tools.bench.samples import supports
 from balsa_tools.bench.tally import Tally
 from balsa_tools.chaos.elections import Election
@@ -23,6 +23,7 @@ FORMAT = 1
 _FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for others
 _FORMAT_WITH_CLIENT_OPTIONS = 3  # Its steps may choose members, connections and the size of keys.
 _FORMAT_WITH_ETCD = 4  # It may have results of `--with-etcd`, and steps with the scrambled distribution.
+_FORMAT_WITH_RANGES = 5  # Its steps may have ranges of sizes, and may rotate among members.
 BUSY_LOAD = 1.5  # the load average per core at which a machine counts as busy
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
@@ -169,6 +170,8 @@ class Outcome(msgspec.Struct, kw_only=True):
 
 def format_of(steps: Sequence[Step], with_etcd: bool = False) -> int:
     """Return the oldest format that can hold the results of these steps."""
+    if any(step.max_size_bytes or step.max_key_bytes or step.members == ROTATE for step in steps):
+        return _FORMAT_WITH_RANGES
     if with_etcd or any(step.distribution == SCRAMBLED for step in steps):
         return _FORMAT_WITH_ETCD
     if any(step.members != ALL_MEMBERS or step.key_bytes or step.connections for step in steps):
@@ -327,8 +330,8 @@ def decode(data: bytes, name: str) -> Outcome:
     BadUsage."""
     try:
         document = json.loads(data)
-        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_ETCD + 1):
-            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 4")
+        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_RANGES + 1):
+            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 5")
         outcome = msgspec.convert(document, Outcome)
     except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
         raise BadUsage(f"{name} was not written by `balsa bench --save`") from error

@@ -277,7 +277,8 @@ class Run:
         chosen = await members.choose(place.server, step.members)
         if (remark := members.remark(chosen, step.members)) and remark not in self._outcome.remarks:
             self._outcome.remarks.append(remark)
-        return place.view(chosen, step.key_bytes), members.clients_by_role(chosen, step)
+        view = await place.view(chosen, step.key_bytes, step.max_key_bytes)
+        return view, members.clients_by_role(chosen, step)
 
     def _add_context(self, found: Result, measured: Measured) -> None:
         """Add to a result what limited it, and the elections during it."""

@@ -63,6 +63,7 @@ def of_comparison(
     regressions: Sequence[str],
     obstacles: Sequence[str] = (),
     warnings: Sequence[str] = (),
+    is_only_latency: bool = False,
 ) -> Verdict:
     """Return the verdict on a comparison of runs, by their names. One of them may just have been `measured`."""
     own = of(measured) if measured else Verdict(GOOD, "Compared", f"{counted(len(runs), 'saved run')}.")
@@ -74,7 +75,8 @@ def of_comparison(
     doubts += warnings
     findings = [*regressions, *obstacles, *own.findings, *doubts]
     if (regressions or obstacles) and own.tone != BAD and not (measured and measured.interrupted):
-        headline = "Throughput has regressed" if regressions else "A regression cannot be ruled out"
+        figure = "Latency" if is_only_latency else "Throughput"
+        headline = f"{figure} has regressed" if regressions else "A regression cannot be ruled out"
         return Verdict(BAD, headline, own.summary, findings)
     if doubts and own.tone == GOOD:
         return Verdict(WARNING, f"{own.headline}, but read the figures with care", own.summary, findings)

@@ -86,7 +86,9 @@ class Workers:
 
     async def _collect(self) -> list[Measured]:
         place = copy.copy(self._job.place)
-        place.server = replace(place.server, renew_token=None, _contexts={})  # These cannot be pickled.
+        # TLS contexts cannot be pickled, and neither can the renewal of an API's token.
+        renew_token = place.server.renew_token if isinstance(place, KeySpace) else None
+        place.server = replace(place.server, renew_token=renew_token, _contexts={})
         self._broadcast(replace(self._job, place=place))
         following = [asyncio.create_task(self._follow(worker)) for worker in self._workers]
         stopping = asyncio.create_task(self._pass_on_stop())

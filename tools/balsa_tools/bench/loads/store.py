@@ -20,13 +20,15 @@ from balsa_tools.bench.key_space import KeySpace
 from balsa_tools.bench.loads.popularity import Popularity, ScrambledZipfian
 from balsa_tools.bench.loads.watching import Watcher, Watchers
 from balsa_tools.bench.multiplexing import Channel, ChannelClient
-from balsa_tools.bench.plan import SCAN_KEYS, SCRAMBLED, SERIALIZABLE, Operation, Step
+from balsa_tools.bench.plan import ROTATE, SCAN_KEYS, SCRAMBLED, SERIALIZABLE, Operation, Step
+from balsa_tools.bench.rotation import RotatingClient
 
 REVISION_BYTES = 200  # a store needs this much for a revision beside its value
 LEASE_TTL_S = 60  # the leases of a killed run expire by themselves
 MAX_OPEN_LEASES = 10_000  # this many are remembered; further leases that a failure leaves have to expire
 _SLOW_RENEWALS_PER_S, _SLOW_RENEWAL_S = 200, 0.5
 _LEASE_EXISTS = 9  # This is gRPC's FAILED_PRECONDITION.
+_INVALID_TOKEN = "invalid auth token"  # noqa: S105 - it is an error message
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
 _SHARED_RESPONSES, _MAX_SHARED_RESPONSE_BYTES = 128, 64 * 1024
 
@@ -34,6 +36,7 @@ C = TypeVar("C", bound=Client[Any])
 
 
 class StoreLoad(Load[C]):
+    logs_in_again = True
     writes = True
     needs_keys = False
 
@@ -41,15 +44,23 @@ class StoreLoad(Load[C]):
         super().__init__()
         self._space, self._step = space, step
         self._is_serializable = step.consistency == SERIALIZABLE
-        self._value = secrets.token_bytes(step.size_bytes)
-        revision_bytes = step.key_bytes + step.size_bytes + REVISION_BYTES
+        self._longest_value = secrets.token_bytes(step.max_size_bytes or step.size_bytes)
+        self._sizes = random.Random(0)  # noqa: S311 - it only shapes the load
+        least_bytes = step.key_bytes + step.size_bytes
+        most_bytes = (step.max_key_bytes or step.key_bytes) + len(self._longest_value)
+        revision_bytes = (least_bytes + most_bytes) // 2 + REVISION_BYTES
         self.write_bytes = revision_bytes * self.writes
         self.fill_bytes = revision_bytes * step.objects * self.needs_keys
 
     async def prepare(self) -> None:
         if self.needs_keys:
-            await self._space.fill(self._step.objects, self._value)
+            await self._space.fill(self._step.objects, self._value, len(self._longest_value))
         await super().prepare()
+
+    def _value(self) -> bytes:
+        if not (most_bytes := self._step.max_size_bytes):
+            return self._longest_value
+        return self._longest_value[: self._sizes.randint(self._step.size_bytes, most_bytes)]
 
     def _key(self, number: int) -> bytes:
         return self._space.key(number % self._step.objects)
@@ -61,7 +72,7 @@ class GrpcLoad(StoreLoad[GrpcClient]):
     def __init__(self, space: KeySpace, step: Step) -> None:
         super().__init__(space, step)
         self.connections = step.connections
-        self._channels: dict[int, Channel] = {}
+        self._channels: dict[tuple[int, str], Channel] = {}  # Only a rotating client's have a URL.
 
     async def prepare(self) -> None:
         await super().prepare()
@@ -79,16 +90,24 @@ class GrpcLoad(StoreLoad[GrpcClient]):
             )
 
     def client(self, index: int) -> GrpcClient:
-        if not self.connections and not self.keeps_streams:
-            return GrpcClient(self._space.server, index)
+        server = self._space.server
+        rotates = self._step.members == ROTATE
+        if not self.connections and not self.keeps_streams and not rotates:
+            return GrpcClient(server, index)
         index %= self.connections or self._step.clients
-        channel = self._channels.setdefault(index, Channel(self._space.server, index))
-        return ChannelClient(channel, self.keeps_streams)
+        if rotates:
+            channels = [
+                self._channels.setdefault((index, url), Channel(server, 0, url)) for url in server.urls
+            ]
+            return RotatingClient(channels, index, self.keeps_streams)
+        return ChannelClient(
+            self._channels.setdefault((index, ""), Channel(server, index)), self.keeps_streams
+        )
 
 
 class Put(GrpcLoad):
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
-        await client.call(etcd.PUT, etcd.put(self._key(number), self._value))
+        await client.call(etcd.PUT, etcd.put(self._key(number), self._value()))
 
 
 class Range(GrpcLoad):
@@ -121,7 +140,7 @@ class RandomLoad(GrpcLoad):
         return await client.call(etcd.RANGE, message)
 
     async def _write(self, client: GrpcClient, index: int) -> None:
-        await client.call(etcd.PUT, etcd.put(self._space.key(index), self._value))
+        await client.call(etcd.PUT, etcd.put(self._space.key(index), self._value()))
 
 
 class Mix(RandomLoad):
@@ -154,7 +173,7 @@ class CompareAndSwap(RandomLoad):
         index = self._keys.draw()
         mod_revision = etcd.read_number(await self._read(client, index), 2, 3)
         answer = await client.call(
-            etcd.TXN, etcd.compare_and_swap(self._key(index), mod_revision, self._value)
+            etcd.TXN, etcd.compare_and_swap(self._key(index), mod_revision, self._value())
         )
         return Operation.COMMIT if etcd.read_number(answer, 2) else Operation.CONFLICT
 
@@ -163,7 +182,7 @@ class Txn(GrpcLoad):
     needs_keys = True
 
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
-        await client.call(etcd.TXN, etcd.guarded_put(self._key(number), self._value))
+        await client.call(etcd.TXN, etcd.guarded_put(self._key(number), self._value()))
 
 
 class Lease(GrpcLoad):
@@ -179,7 +198,7 @@ class Lease(GrpcLoad):
         if len(open_) < MAX_OPEN_LEASES:
             open_.add(lease)
         await client.call(etcd.GRANT, etcd.grant(lease, LEASE_TTL_S))
-        await client.call(etcd.PUT, etcd.put(self._space.key(number), self._value, lease))
+        await client.call(etcd.PUT, etcd.put(self._space.key(number), self._value(), lease))
         await client.call(etcd.KEEP_ALIVE, etcd.lease_id(lease))
         await client.call(etcd.REVOKE, etcd.lease_id(lease))
         open_.discard(lease)
@@ -224,7 +243,7 @@ class Watch(GrpcLoad):
 
     async def prepare(self) -> None:
         with GrpcClient(self._space.server) as client:
-            answer = await key_space.ask(client, etcd.PUT, etcd.put(self._key(0), self._value))
+            answer = await key_space.ask(client, etcd.PUT, etcd.put(self._key(0), self._value()))
         await self._watchers.open(self._step.watchers, etcd.read_number(answer, 1, 3))
 
     async def join(self) -> None:
@@ -234,7 +253,7 @@ class Watch(GrpcLoad):
 
     async def request(self, client: GrpcClient, number: int, began_s: float) -> None:
         stamp = objects.stamp(began_s)
-        await client.call(etcd.PUT, etcd.put(self._key(number), stamp + self._value[len(stamp) :]))
+        await client.call(etcd.PUT, etcd.put(self._key(number), stamp + self._value()[len(stamp) :]))
         self._watchers.written += 1
 
     async def settle(self) -> None:
@@ -247,7 +266,13 @@ class Watch(GrpcLoad):
         request = etcd.watch(self._space.prefix, self._space.end, watcher.position + 1)
         with GrpcClient(self._space.server, watcher.index) as client:
             watcher.index += 1  # if this member fails, try the next one
-            await client.stream(etcd.WATCH, request, lambda response: _read_events(watcher, response))
+            token = client.server.token
+            try:
+                await client.stream(etcd.WATCH, request, lambda response: _read_events(watcher, response))
+            except Failed as error:
+                if _INVALID_TOKEN in str(error):  # A store says so in the reason of a cancelled watch.
+                    await client.server.replace_token(token)
+                raise
 
 
 class _WatchResponse(NamedTuple):
@@ -291,7 +316,7 @@ class GatewayLoad(StoreLoad[HttpClient]):
 
 class JsonPut(GatewayLoad):
     async def request(self, client: HttpClient, number: int, began_s: float) -> None:
-        body = b'{"key":"%b","value":"%b"}' % (b64encode(self._key(number)), b64encode(self._value))
+        body = b'{"key":"%b","value":"%b"}' % (b64encode(self._key(number)), b64encode(self._value()))
         await client.request("POST", "/v3/kv/put", body)
 
 

@@ -78,8 +78,8 @@ def arguments(parser: ArgumentParser) -> None:
     add("--compare", action="append", default=[], metavar="FILE", help=text)
     add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results without measuring")
     text = (
-        "fail if throughput drops by more than this percentage, or if either run failed. "
-        "A drop that may be noise only causes a warning"
+        "fail if throughput drops by more than this percentage, if latency at a fixed --rate rises by more, "
+        "or if either run failed. A change that may be noise only causes a warning"
     )
     add("--max-regression", type=_percent, metavar="PERCENT", help=text)
     add = parser.add_argument_group(
@@ -100,7 +100,7 @@ def _load_arguments(parser: ArgumentParser) -> None:
     ).add_argument
     counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
     encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
-    sizes, distributions = _list(_bytes(MAX_SIZE_BYTES)), _list(_choice(plan.DISTRIBUTIONS))
+    sizes, distributions = _list(_sizes(_bytes(MAX_SIZE_BYTES))), _list(_choice(plan.DISTRIBUTIONS))
     processes, members = _number(int, 1, _MAX_PROCESSES), _list(_choice(plan.MEMBERS))
     for flag, parse, metavar, text in (
         (
@@ -110,7 +110,12 @@ def _load_arguments(parser: ArgumentParser) -> None:
             "concurrent clients, each sending one request at a time (default: 16 for most workloads)",
         ),
         ("--connections", counts, "N,...", "connections to the store (default: one per client)"),
-        ("--members", members, "M,...", "store members to use: all (default), leader or followers"),
+        (
+            "--members",
+            members,
+            "M,...",
+            "store members to use: all (default), leader, followers, or rotate for the next member at each request",
+        ),
         ("--seconds", _seconds(0.1), "N", "duration of each measurement (default: 10; 15 with a fault)"),
         (
             "--warm-up",
@@ -137,9 +142,15 @@ def _load_arguments(parser: ArgumentParser) -> None:
             "--size",
             sizes,
             "BYTES,...",
-            "size of a value or API object, such as 16KiB (default for values: 256; YCSB: 1000)",
+            "size of a value or API object, such as 16KiB; values can have a range, such as 100-4KiB "
+            "(default for values: 256; YCSB: 1000)",
         ),
-        ("--key-size", _list(_key_size), "BYTES,...", f"size of a store key, at least {plan.MIN_KEY_BYTES}"),
+        (
+            "--key-size",
+            _list(_sizes(_key_size)),
+            "BYTES,...",
+            f"size of a store key, at least {plan.MIN_KEY_BYTES}, or a range such as 32-128",
+        ),
         ("--objects", _number(int, 1, MAX_OBJECTS), "N", "number of keys, leases or API objects to use"),
         (
             "--consistency",
@@ -209,6 +220,19 @@ def _choice(choices: tuple[str, ...]) -> Callable[[str], str]:
 def _consistency(text: str) -> str:
     """Parse a consistency, which etcd's tools also write as l or s."""
     return {each[0]: each for each in plan.CONSISTENCIES}.get(text) or _choice(plan.CONSISTENCIES)(text)
+
+
+def _sizes(parse_size: Callable[[str], int]) -> Callable[[str], int | plan.SizeRange]:
+    def parse(text: str) -> int | plan.SizeRange:
+        first, _, second = (part.strip() for part in text.partition("-"))
+        if not first or not second:
+            return parse_size(text)
+        least, most = parse_size(first), parse_size(second)
+        if least > most:
+            raise ArgumentTypeError(f"the range {text!r} has to begin with the smaller size")
+        return plan.SizeRange(least, most) if least < most else least
+
+    return parse
 
 
 def _key_size(text: str) -> int:

@@ -142,12 +142,15 @@ def compare_saved(args: Namespace) -> int:
 def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured: Outcome | None) -> int:
     """Show the comparison of these runs, of which one may just have been measured, and return the exit status."""
     rows = comparison.rows(runs)
-    slower = [] if args.max_regression is None else list(comparison.regressions(rows, args.max_regression))
-    obstacles = [] if args.max_regression is None else list(gate.obstacles(runs, rows))
+    tolerated = args.max_regression
+    worse = [] if tolerated is None else list(comparison.regressions(rows, tolerated))
+    failing = [regression for regression in worse if not regression.excuse]
+    slower = [regression.describe(tolerated) for regression in failing]
+    obstacles = [] if tolerated is None else list(gate.obstacles(runs, rows))
     warnings = list(gate.mismatches(rows))
-    if args.max_regression is not None:
-        warnings += comparison.unconfirmed_regressions(rows, args.max_regression)
-    decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings)
+    warnings += [regression.describe(tolerated) for regression in worse if regression.excuse]
+    is_only_latency = all(regression.is_latency for regression in failing)
+    decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings, is_only_latency)
     out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
     table = [*comparison_views.table(rows), ""] if rows else []
     _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))
