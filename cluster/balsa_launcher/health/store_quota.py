@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 _WARNING_SHARE = 0.8
+ROOMY_SHARE = 0.5  # Below this share of the quota, the alarm is probably all that is left to clear.
 
 
 def warning(statuses: Iterable[Mapping[str, Any]]) -> str:
@@ -14,11 +15,15 @@ def warning(statuses: Iterable[Mapping[str, Any]]) -> str:
         size, quota = int(status.get("dbSize", 0)), int(status.get("dbSizeQuota", 0))
         is_full = any("NOSPACE" in error for error in status.get("errors", ()))
         if quota > 0 and (is_full or size >= quota * _WARNING_SHARE):
-            revision = status["header"]["revision"]
+            state = f"warning: the store uses {size * 100 // quota} % of its quota"
+            if is_full:
+                state += ", and refuses writes until `balsa store alarm disarm`"
+            if (
+                size < quota * ROOMY_SHARE
+            ):  # A compaction has freed the space, and would fail if it were repeated.
+                return state
             return (
-                f"warning: the store uses {size * 100 // quota} % of its quota"
-                f"{', and refuses writes until `balsa store alarm disarm`' if is_full else ''}. "
-                f"`balsa store compact {revision}` discards its history now, "
+                f"{state}. `balsa store compact {status['header']['revision']}` discards its history now, "
                 "and `balsa up --auto-compaction-retention 10m` does so regularly"
             )
     return ""

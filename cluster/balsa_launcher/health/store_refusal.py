@@ -15,7 +15,7 @@ from balsa_base.program import manual
 from balsa_certs.errors import CertsError
 from balsa_launcher import control, health
 from balsa_launcher.errors import ClusterError
-from balsa_launcher.health import store_damage
+from balsa_launcher.health import store_damage, store_quota
 from balsa_launcher.home import Home
 from balsa_launcher.store_access import StoreAccess
 
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from balsa_store.client import StoreClient
 
 _GUIDE = "docs/guides/store-recovery.md"
-_ROOMY_SHARE = 0.5  # Below this share of the quota, the alarm is probably all that is left to clear.
 _ANY_KEY = b"/registry/health"
 _LOGIN_ERRORS = ("user name is empty", "authentication failed", "permission denied", "authentication enabled")
 
@@ -74,7 +73,7 @@ def _has_alarm(errors: Iterable[str], kind: str) -> bool:
 
 def _quota_refusal(status: Mapping[str, Any]) -> Refusal:
     size_bytes, quota_bytes = int(status.get("dbSize", 0)), int(status.get("dbSizeQuota", 0))
-    if quota_bytes <= 0 or size_bytes < quota_bytes * _ROOMY_SHARE:
+    if quota_bytes <= 0 or size_bytes < quota_bytes * store_quota.ROOMY_SHARE:
         says = "refuses writes under the alarm NOSPACE, although it is below its quota now"
         return Refusal(says, "Run `balsa store alarm disarm`.", allows_reads=True)
     remedy = (

@@ -148,6 +148,11 @@ def test_a_store_that_is_nearly_full_gets_a_warning(size, errors, advice):
     assert advice in store_quota.warning([status | {"dbSize": size, "errors": errors}])
 
 
+def test_no_compaction_is_advised_once_the_space_has_been_freed():
+    status = {"header": {"revision": "7"}, "dbSizeQuota": "100", "dbSize": "30", "errors": ["alarm:NOSPACE"]}
+    assert store_quota.warning([status]).endswith("refuses writes until `balsa store alarm disarm`")
+
+
 def test_the_variables_of_etcdctl_count_only_without_a_cluster(sim, monkeypatch):
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
     assert connection.find(parser._parse(["store", "get", "a"])).urls == ["http://127.0.0.1:1"]
