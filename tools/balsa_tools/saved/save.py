@@ -295,6 +295,11 @@ def _describe_omissions(spec: ClusterSpec, wanted: set[str], images: list[Image]
     saved = {name.name for image in images for name in image.names}
     if missing := sorted(each for each in _normalize_image_names(wanted) - saved if not is_host(each)):
         yield f"images that are not on this machine: {', '.join(missing)}"
+    unsaved = (setting for setting in settings.by_key().values() if not setting.is_saved)
+    entrances = ["--port"] if spec.store_ports else []
+    entrances += [f"--{setting.name}" for setting in unsaved if setting.opens_access(setting.get(spec))]
+    if entrances:
+        yield f"the flags {', '.join(entrances)}; pass them again to the copy"
     own_flags = settings.further_flags(spec)
     if flags := [f"{name}={flag.partition('=')[0]}" for name, given in own_flags.items() for flag in given]:
         yield f"the flags of components: {', '.join(flags)}"
