@@ -203,7 +203,10 @@ def test_nodes_are_emptied_and_removed_the_last_first(sim):
     (sim.home.nodes / "node-3/logs").mkdir(parents=True)
     sim.put("pods", "web", spec={"nodeName": "node-3"})
     sim.put(
-        "pods", "agent", metadata={"ownerReferences": [{"kind": "DaemonSet"}]}, spec={"nodeName": "node-2"}
+        "pods",
+        "agent",
+        metadata={"ownerReferences": [{"kind": "DaemonSet", "controller": True}]},
+        spec={"nodeName": "node-2"},
     )
     sim.put("pods", "stays", spec={"nodeName": "node-1"})
     sim.clock.after(3, lambda: sim.api.delete(gvr("pods"), "web", "default"))

@@ -164,7 +164,9 @@ def test_a_json_stream_stops_splitting_messages_at_its_bound() -> None:
 
 
 async def test_the_body_of_a_snapshot_request_is_not_kept(service: StoreService) -> None:
-    stream = Stream(Mock(write=AsyncMock(side_effect=lambda _: stream.body(b"more of the body"))))
+    stream = Stream(
+        Mock(for_origin=bytes, write=AsyncMock(side_effect=lambda _: stream.body(b"more of the body")))
+    )
     request = HttpRequest(b"POST", b"/v3/maintenance/snapshot", {})
     await JsonStreams(service, TokenKeeper(lambda: 0.0)).snapshot(request, stream)
     assert stream._early == []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import ssl
 from contextlib import asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
@@ -17,6 +18,8 @@ from balsa_store.client.errors import Unavailable
 
 PIECE = b'{"result": {"blob": "YQ=="}}\n'
 DENIED = (403, b'{"code": 7, "message": "permission denied"}')
+
+CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 class Gateway:
@@ -54,7 +57,7 @@ def gateway(monkeypatch) -> Gateway:
     made = Gateway()
     monkeypatch.setattr(snapshot_download, "HTTPConnection", partial(made.connect, "http"))
     monkeypatch.setattr(snapshot_download, "HTTPSConnection", partial(made.connect, "https"))
-    monkeypatch.setattr(credentials, "context", lambda _: None)
+    monkeypatch.setattr(credentials, "context", lambda _: CONTEXT)
     return made
 
 
@@ -113,7 +116,7 @@ def members(gateway, monkeypatch) -> SimpleNamespace:
         yield SimpleNamespace(status=status)
 
     monkeypatch.setattr(snapshot_download, "StoreClient", client)
-    monkeypatch.setattr(credentials, "context", lambda _: "the context")
+    monkeypatch.setattr(credentials, "context", lambda _: CONTEXT)
     return made
 
 
@@ -130,7 +133,7 @@ def test_the_snapshot_comes_from_the_member_with_the_latest_revision(
     }
     assert gateway.download((200, PIECE), endpoints="http://a,http://b,https://c") == b"a"
     assert [scheme for scheme, _, _ in gateway.requests] == ["https"]
-    assert members.contexts == {"http://a": None, "http://b": None, "https://c": "the context"}
+    assert members.contexts == {"http://a": None, "http://b": None, "https://c": CONTEXT}
     assert capsys.readouterr().err == warning
 
 
