@@ -135,7 +135,7 @@ def test_what_cannot_be_tested_is_not_called_right(chaos, words, reason):
     assert status == 3
 
 
-@pytest.mark.parametrize("flag", ["--fault=kill", "--minutes=1", "--observe"])
+@pytest.mark.parametrize("flag", ["--fault=kill", "--minutes=1", "--observe", "--command=./missing"])
 def test_the_flags_of_other_runs_are_refused(chaos, flag):
     status, message = chaos("--app", "true", flag)
     assert "--app" in message

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import socket
 import time
 from argparse import ArgumentParser, Namespace
@@ -35,13 +36,16 @@ def test(args: Namespace, given: Settings) -> int:
             raise BadPlan(f"--app chooses its own faults and checks, so it takes no {name.replace('_', '-')}")
     if not given.single["app"].strip():
         raise BadPlan("--app needs the command line of a program")
+    command = given.single.get("command")
+    if command and shutil.which(program := words.split(command)[0]) is None:
+        raise BadPlan(f"the command {program} that follows --app is not found, or is not executable")
     kinds = [
         words.choice("a fault of --app", kind, trials.KINDS) for kind in given.repeated.get("faults", ())
     ]
     plan = plans.of(replace(given, repeated={}))
     patience_s = words.seconds("tolerate", given.single.get("tolerate", _PATIENCE), plans.MAX_WAIT_S, 1.0)
     application = run.Application(
-        given.single["app"], given.single.get("command"), kinds or trials.KINDS, plan.recover_s, patience_s
+        given.single["app"], command, kinds or trials.KINDS, plan.recover_s, patience_s
     )
     outcome = Outcome(plan.seed, time.time(), replay=given.replay(None, hints.program()), is_of_program=True)
     with (
@@ -63,8 +67,7 @@ def test(args: Namespace, given: Settings) -> int:
 
 
 def _store_settings() -> Namespace:
-    """One member suffices, since the faults act on the client's side of it. It takes etcd's port if that is
-    free."""
+    """Choose one member, which suffices for the faults of clients, and etcd's port if that is free."""
     parser = ArgumentParser()
     up.settings_arguments(parser)
     port = [f"--port={ETCD_PORT}"] if _is_free(ETCD_PORT) else []
