@@ -187,6 +187,11 @@ async def test_a_member_is_alive_but_not_ready_under_the_corrupt_alarm(tmp_path:
         assert [(await ask(cluster, "GET", path)).status for path in paths] == [200, 503, 200, 503, 200]
 
 
+async def test_an_empty_store_has_a_size_that_etcdctl_can_divide_by(cluster: Cluster) -> None:
+    response = await ask(cluster, "POST", "/v3/maintenance/status", b"{}")
+    assert b'"dbSize":"1"' in response.body
+
+
 async def test_only_the_head_is_asked_for(cluster: Cluster) -> None:
     """A body would be read as the beginning of the next answer."""
     port = int(cluster.urls[0].rsplit(":", 1)[1])
