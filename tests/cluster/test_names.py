@@ -195,7 +195,7 @@ def test_a_wrong_word_gets_a_suggestion(capsys, line, expected):
 def test_bash_completes(user, line, offered):
     made(Home.named("shop"))
     script = f"""
-        balsa() {{ "{sys.executable}" "{ROOT}/balsa_cluster/command.py" "$@"; }}
+        balsa() {{ "{sys.executable}" -P -m balsa_cluster "$@"; }}
         eval "$(balsa completion bash)"
         COMP_LINE='{line}' COMP_POINT={len(line)} COMP_TYPE=9 _python_argcomplete balsa 2>/dev/null
         printf '%s\\n' "${{COMPREPLY[@]}}"

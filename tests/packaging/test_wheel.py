@@ -87,7 +87,7 @@ def install(how: str, directory: Path) -> Path:
         ("wheel", []),
         ("wheel", ["--exec"]),
         ("sdist", []),
-        pytest.param("git", [], marks=pytest.mark.core),
+        ("git", []),
         ("editable", []),
     ],
     ids=str,

@@ -34,7 +34,8 @@ NODE, SCHEDULER = "node-1", "scheduler-1"
 def inject(kind: str) -> dict:
     component = KINDS[kind].component
     process = f"{component}-1" if component not in ("", MACHINE) else NODE
-    return {"op": "inject", "fault": {"kind": kind, "delay_s": 0.1}, "processes": [process], "for_s": 2}
+    fault = {"kind": kind, "delay_s": 0.1, "clients": ["all"] if KINDS[kind].of_clients else []}
+    return {"op": "inject", "fault": fault, "processes": [process], "for_s": 2}
 
 
 STORIES = {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -140,7 +141,8 @@ async def test_containers_share_processes_on_a_node_that_lacks_a_capability(
         f"held = linux.effective_capabilities() & ~{capabilities.mask_of([lacking])}; "
         "linux.set_capabilities(held, held, 0); "
     )
-    monkeypatch.setattr(shim_client, "_BOOT", shim_client._BOOT.replace("main()", drop + "main()"))
+    program = f"from balsa_node.runtime.process.shim.spawner import main; {drop}main()"
+    monkeypatch.setattr(shim_client, "child_command", lambda *_, **__: [sys.executable, "-P", "-c", program])
     await pods.runtime.start()
     sandbox = await pods.sandbox(share_process_namespace=True)
     script = "cat /proc/1/comm; cat /proc/1/environ >/dev/null 2>&1 || echo refused"
