@@ -88,7 +88,7 @@ def test_the_five_bugs_are_found_and_explained(chaos, seed, tmp_path):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_corrected_service_passes(chaos, seed):
     status, report = chaos("--app", service("fixed.py"), "--seed", seed, *EXERCISE)
-    assert with_result(report, "failed") == {}
+    assert with_result(report, "failed") == with_result(report, "unproven") == {}
     assert {verdict["fault"] for verdict in with_result(report, "held").values()} == {
         "lose-reply",
         "delay-watch",

@@ -155,7 +155,7 @@ class Trials:
         def has_lagged() -> bool:
             old = trace.reads(_struck(stage.requests[first:], STALE_READ))
             return any(
-                shape(each.operation.key) in shapes and reads.hidden(each, stage.history) for each in old
+                shape(stale.operation.key) in shapes and reads.hidden(stale, stage.history) for stale in old
             )
 
         async with asyncio.TaskGroup() as tasks, stage.fault(STALE_READ):
@@ -168,11 +168,16 @@ class Trials:
         self, kind: str, key: bytes, has_struck: Callable[[list[Request]], object]
     ) -> Window:
         """Return the first run of the command in which a fault has struck, or else the last one."""
-        for _ in range(_ATTEMPTS):
+        for attempt in range(1, _ATTEMPTS + 1):
             if self._stage.is_one_shot:
                 await self._stage.prepare()
             async with self._stage.fault(kind, key):
                 window = await self._stage.drive()
+                # The request may follow a timer whose period is longer than the command's runs.
+                is_last = attempt == _ATTEMPTS and not self._stage.is_one_shot
+                deadline_s = time.monotonic() + (OBSERVATION_S if is_last else 0.0)
+                while not has_struck(list(window.requests)) and time.monotonic() < deadline_s:
+                    window = window.followed_by(await self._stage.idle(_REACTION_S / 10))
             if has_struck(list(window.requests)):
                 break
         return window
