@@ -253,7 +253,7 @@ class Trials:
     # ---- leases
 
     def _name_of(self, role: Write) -> bytes:
-        return shape(role.key) if any(chr(byte).isdigit() for byte in role.key) else role.key
+        return shape(role.key) if _has_identifier(role.key) else role.key
 
     def _held_roles(self) -> list[Write]:
         return leases.roles(self._stage.requests, self._stage.history, time.time())
@@ -398,8 +398,11 @@ def _struck(requests: Collection[Request], kind: str) -> list[Request]:
     return [request for request in requests if request.fault == kind]
 
 
+def _has_identifier(key: bytes) -> bool:
+    return any(chr(byte).isdigit() for byte in key)
+
+
 def _aim_of(watch: Watch) -> tuple[bytes, bytes]:
     """Return what a watch has in common with the same watch of the program's next start."""
     keys = watch.keys
-    has_identifier = any(chr(byte).isdigit() for byte in keys.key)
-    return (shape(keys.key), b"") if has_identifier else (keys.key, keys.range_end)
+    return (shape(keys.key), b"") if _has_identifier(keys.key) else (keys.key, keys.range_end)
