@@ -420,7 +420,9 @@ def retention(args: argparse.Namespace) -> Retention:
 
 
 def _complete(args: argparse.Namespace) -> None:
-    """Set the default that depends on other flags: a member without certificates serves this machine by HTTP."""
+    """Set the defaults that depend on other flags. A member without certificates serves this machine by HTTP."""
+    if args.client_cert_auth is None:
+        args.client_cert_auth = bool(args.trusted_ca_file)
     given = (args.cert_file, args.key_file, args.trusted_ca_file)
     if not args.listen_client_urls:
         args.listen_client_urls = _CLIENT_URL if any(given) else _CLIENT_URL.replace("https", "http")
@@ -434,13 +436,8 @@ def check(args: argparse.Namespace) -> None:
             "--initial-cluster-state=existing needs to know whom to ask: name the other members in "
             "--initial-cluster, or give their client URLs in --join-endpoints"
         )
-    if args.client_cert_auth is None:
-        args.client_cert_auth = bool(args.trusted_ca_file)
-    for name in (
-        "client_cert_auth",
-        "guest_ca_file",
-        "record_requests",
-    ):  # Each relies on clients' certificates.
+    # Each of these settings relies on the clients' certificates.
+    for name in ("client_cert_auth", "guest_ca_file", "record_requests"):
         if getattr(args, name) and not args.trusted_ca_file:
             raise FatalError(f"--{name.replace('_', '-')} needs --trusted-ca-file")
     if bool(args.join_cert_file) != bool(args.join_key_file):
