@@ -65,6 +65,8 @@ _OTHER_LOADS = (
             "10,000 keys without their values, 2 clients": "--work=keys --span=10000 --clients=2",
             "ranges of 1,000 keys sorted by revision, 4 clients": "--work=sorted --span=1000 --clients=4",
             "watches that catch up on 20,000 events, 4 clients": "--work=catch-up --clients=4",
+            "transactions of 100 reads, 8 clients": "--work=txn-get --clients=8",
+            "new connections with one read, 4 clients": "--work=connect --clients=4",
         },
         prepare=[_FILL],
     ),
@@ -95,6 +97,7 @@ _OTHER_LOADS = (
         is_latency=True,
     ),
     _Group({"transactions of 100 puts, 8 clients": "--work=txn --clients=8"}),
+    _Group({"watches that end after one event, 16 clients": "--work=watch-once --clients=16"}),
     _Group(
         {"deletions of 100 keys, 8 clients": "--work=delete --clients=8 --keys=40000 --total=400"},
         before_each=["--work=txn --clients=8 --keys=40000 --total=400"],

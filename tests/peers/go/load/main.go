@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	work     = flag.String("work", "put", "put, get, scan, watch, txn, delete, range, keys, sorted, page, catch-up, compact, renew, renew-streams, leases or lock")
+	work     = flag.String("work", "put", "put, get, scan, watch, watch-once, connect, txn, txn-get, delete, range, keys, sorted, page, catch-up, compact, renew, renew-streams, leases or lock")
 	clients  = flag.Int("clients", 1, "how many requests are under way at once")
 	watchers = flag.Int("watchers", 100, "how many watches there are, for watch")
 	idle     = flag.Int("idle-watches", 0, "how many watches of other prefixes each member has meanwhile")
@@ -78,6 +78,12 @@ func main() {
 		measured = scan(members)
 	case "watch":
 		measured = measureEvents(members)
+	case "watch-once":
+		measured = measure(members, watchOnce)
+	case "connect":
+		measured = measure(members, connectAndGet)
+	case "txn-get":
+		measured = measure(members, getEachOfSpan)
 	case "txn":
 		measured = measure(members, putSpan)
 	case "delete":

@@ -34,6 +34,19 @@ func putSpan(ctx context.Context, member *clientv3.Client, number int64) error {
 	return err
 }
 
+// getEachOfSpan reads the next span of keys in one transaction, with one operation for each key.
+func getEachOfSpan(ctx context.Context, member *clientv3.Client, number int64) error {
+	gets := make([]clientv3.Op, *span)
+	for offset := range *span {
+		gets[offset] = clientv3.OpGet(key((number**span + offset) % *keys))
+	}
+	answer, err := member.Txn(ctx).Then(gets...).Commit()
+	if err != nil {
+		return err
+	}
+	return expect("keys", answer.Responses[*span-1].GetResponseRange().Count, 1)
+}
+
 // deleteSpan deletes the next span of keys, all of which must exist.
 func deleteSpan(ctx context.Context, member *clientv3.Client, number int64) error {
 	first := number * *span % *keys
