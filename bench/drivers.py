@@ -58,9 +58,13 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "handover-large": ("bench.cluster.handover:run_large", "the same among 6,000 pods"),
     "store": (
         "bench.store.go_client:run_requests",
-        "puts, reads and watches by etcd's Go client, beside etcd 3.7; it needs Go, as do the next three",
+        "puts, reads and watches by etcd's Go client, beside etcd 3.7; it needs Go, as do the next four",
     ),
     "store-loads": ("bench.store.go_client:run_other_loads", "ranges, large writes, leases and locks"),
+    "store-whole": (
+        "bench.store.whole:run",
+        "filling, catching up, backups and restarts with a million keys; logins, the gateway and the command line",
+    ),
     "store-start": ("bench.store.go_client:run_start", "`balsa up --store-only`, beside the start of etcd"),
     "store-large": ("bench.store.go_client:run_large", "memory, disk and CPU time for 500,000 keys"),
     "store-stall": ("bench.store.stall:run", "how long requests wait while a snapshot of 1 GiB is written"),

@@ -17,6 +17,7 @@ _PROGRAMS = {
     "pods": "ldd",
     "store": "go",
     "store-loads": "go",
+    "store-whole": "go",
     "agreement-go": "go",
     "store-start": "go",
     "store-large": "go",

@@ -39,6 +39,7 @@ _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "handover-large": ("handover-large", {}),
     "store": ("store", {"BENCH_ROWS": ""}),
     "store-loads": ("store-loads", {"BENCH_ROWS": ""}),
+    "store-whole": ("store-whole", {"BENCH_ROWS": ""}),
     "dns": ("dns", {}),
     "services": ("services", {}),
     "egress": ("egress", {}),

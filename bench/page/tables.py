@@ -28,6 +28,7 @@ SECTIONS = {  # of the page, by their first block
     "durability": "Equal durability",
     "store": "Store",
     "store-loads": "Other loads of the store",
+    "store-whole": "Whole operations of the store",
     "faults": "Faults",
     "handover": "Handover",
     "cluster": "Cluster",
@@ -40,7 +41,8 @@ _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
 # The parts that fill each block, unless it is one of the loads.
 _FILLED_BY = {
-    **{each: (each,) for each in ("cores", "durability", "store", "store-loads", "faults", "growth")},
+    **{each: (each,) for each in ("cores", "durability", "faults", "growth")},
+    **{each: (each,) for each in ("store", "store-loads", "store-whole")},
     "handover": ("handover", "handover-large"),
     "cluster": ("start", "commands", "real-pods", "envtest"),
     "network": ("dns", "services", "egress", "ingress"),
@@ -69,6 +71,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         "durability": _durability(drivers.get("durability", {}), saved["stamp"]["cpus"]),
         "store": _store(drivers.get("store", {})),
         "store-loads": _store(drivers.get("store-loads", {})),
+        "store-whole": _store(drivers.get("store-whole", {})),
         "faults": _faults(drivers.get("faults", {})),
         "handover": _handover([drivers[each] for each in _FILLED_BY["handover"] if each in drivers]),
         "cluster": _listed(

@@ -12,14 +12,15 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from balsa_base.program import process_table
 from balsa_certs.tls import client_context
 from balsa_launcher.state.ports import free_ports
-from balsa_store.client import StoreClient, StoreError
+from balsa_store.client import StoreClient
 from balsa_tools.bench import chores, etcd, etcd_cluster, key_space
-from balsa_tools.bench.connection import Server
+from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.grpc import GrpcClient
 from bench import peer_etcd
 from bench.versions import ROOT
@@ -32,19 +33,37 @@ PER_TRANSACTION = 100
 
 class Cluster:
     def __init__(
-        self, program: list[str], directory: Path, pki: Path, etcd: etcd_cluster.Program | None
+        self,
+        program: list[str],
+        directory: Path,
+        pki: Path,
+        etcd: etcd_cluster.Program | None,
+        names: Sequence[str] = NAMES,
     ) -> None:
         """`etcd` describes the program, unless it is Balsa's."""
         self._etcd = etcd
-        self.http_urls: list[str] = []  # Balsa's Python client uses etcd's JSON gateway.
-        self.urls: list[str] = []
-        self._peer_urls: list[str] = []
+        self._names = names
+        urls = [f"https://127.0.0.1:{port}" for port in free_ports(3 * len(names))]
+        self.urls = urls[0::3]
+        self._peer_urls = dict(zip(names, urls[1::3], strict=True))
+        # Balsa's Python client uses etcd's JSON gateway.
+        self.http_urls = urls[2::3] if etcd and etcd.has_http_port else self.urls
         self._program = program
         self._directory = directory
         self.pki = pki
         self.start_s = 0.0  # from the first process until every member answers a read
         self.processes: list[asyncio.subprocess.Process] = []
-        self.directories = [directory / name for name in NAMES]
+        self.directories = [directory / name for name in names]
+
+    def single_member(self, folder: str) -> Cluster:
+        """Describe another store of the same program, which has one member and is not started."""
+        return Cluster(self._program, self._directory / folder, self.pki, self._etcd, NAMES[:1])
+
+    def restore_flags(self, number: int) -> list[str]:
+        """Return the flags with which `snapshot restore` creates a member's directory."""
+        return [
+            flag for flag in self._flags(number) if flag.startswith(("--name", "--data-dir", "--initial"))
+        ]
 
     def client_context(self) -> ssl.SSLContext:
         return client_context(self.pki / "ca.crt", self.pki / "client.crt", self.pki / "client.key")
@@ -65,21 +84,19 @@ class Cluster:
         await chores.for_each(GrpcClient, self.server(), range(0, keys, PER_TRANSACTION), write)
 
     async def start(self) -> None:
-        urls = [f"https://127.0.0.1:{port}" for port in free_ports(3 * len(NAMES))]
-        self.urls = urls[0::3]
-        self._peer_urls = urls[1::3]
-        self.http_urls = urls[2::3] if self._etcd and self._etcd.has_http_port else self.urls
         began = time.monotonic()
-        for number in range(len(NAMES)):
+        for number in range(len(self._names)):
             self.processes.append(await self._spawn(number))
         await self.wait_ready()
         self.start_s = time.monotonic() - began
 
-    async def _spawn(self, number: int) -> asyncio.subprocess.Process:
-        peer_urls = dict(zip(NAMES, self._peer_urls, strict=True))
-        flags = etcd_cluster.member_flags(
-            NAMES[number], self.urls[number], peer_urls, self.directories[number], self.pki
+    def _flags(self, number: int) -> list[str]:
+        return etcd_cluster.member_flags(
+            self._names[number], self.urls[number], self._peer_urls, self.directories[number], self.pki
         )
+
+    async def _spawn(self, number: int) -> asyncio.subprocess.Process:
+        flags = self._flags(number)
         if self._etcd:
             flags += self._etcd.http_flags(self.http_urls[number])
         return await asyncio.create_subprocess_exec(
@@ -95,19 +112,29 @@ class Cluster:
 
     async def leader(self) -> int:
         """Which of the members leads."""
-        statuses = []
-        for url in self.http_urls:
-            async with StoreClient([url], self.client_context()) as client:
-                statuses.append(await client.status(url))
-        return next(number for number, each in enumerate(statuses) if each.leader == each.member_id)
+        statuses = {}
+        for number in self.live():
+            async with StoreClient([self.http_urls[number]], self.client_context()) as client:
+                statuses[number] = await client.status(self.http_urls[number])
+        return next(number for number, status in statuses.items() if status.leader == status.member_id)
 
-    async def restart(self, number: int) -> None:
-        self.processes[number] = await self._spawn(number)
+    def live(self) -> list[int]:
+        """Return the numbers of the members that run."""
+        return [number for number, process in enumerate(self.processes) if process.returncode is None]
+
+    async def kill(self, number: int) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            self.processes[number].kill()
+        await self.processes[number].wait()
+
+    async def restart(self, *numbers: int) -> None:
+        for number in numbers:
+            self.processes[number] = await self._spawn(number)
         await self.wait_ready()
 
     def cpu_s(self) -> float:
-        """Processor time of all members together."""
-        return sum(process_table.cpu_s(each.pid) for each in self.processes)
+        """Processor time of all running members together."""
+        return sum(process_table.cpu_s(self.processes[number].pid) for number in self.live())
 
     def memory_mib(self, number: int) -> dict[str, float]:
         """Resident, and of it what is the process's own and what are pages of its files."""
@@ -130,20 +157,20 @@ class Cluster:
         return statistics.median(sizes)
 
     async def wait_ready(self) -> None:
+        """Wait until every member answers a linearizable read, for which it must have caught up."""
+        server = self.server()
         async with asyncio.timeout(START_TIMEOUT_S):
-            for url in self.http_urls:
-                async with StoreClient([url], self.client_context()) as client:
+            for url in self.urls:
+                with GrpcClient(replace(server, urls=[url])) as client:
                     while True:
-                        with contextlib.suppress(StoreError):
-                            await client.range(b"ready")
+                        with contextlib.suppress(Failed):
+                            await client.call(etcd.RANGE, etcd.range_(b"ready"))
                             break
                         await asyncio.sleep(0.02)
 
     async def stop(self) -> None:
-        for process in self.processes:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+        for number in self.live():
+            await self.kill(number)
 
 
 @asynccontextmanager
@@ -155,14 +182,12 @@ async def running(
         directory = Path(name)
         etcd_cluster.write_certificates(directory, NAMES)
         described = {"etcd": peer_etcd.program(programs["etcd"][0])} if "etcd" in kinds else {}
-        clusters = {
-            kind: Cluster(programs[kind], directory / kind, directory, described.get(kind)) for kind in kinds
-        }
-        for kind in clusters:
-            (directory / kind).mkdir()
+        clusters: dict[str, Cluster] = {}
         try:
-            for cluster in clusters.values():
-                await cluster.start()
+            for kind in kinds:  # Each store has taken its ports before the next one looks for free ones.
+                (directory / kind).mkdir()
+                clusters[kind] = Cluster(programs[kind], directory / kind, directory, described.get(kind))
+                await clusters[kind].start()
             yield clusters
         finally:
             for cluster in clusters.values():

@@ -137,31 +137,47 @@ def run_large() -> dict[str, Any]:
     return rows
 
 
-def _programs() -> dict[str, list[str]]:
-    return {**PROGRAMS, "etcd": [go_programs.built("etcd"), *PROGRAMS["etcd"][1:]]}
+def peer(name: str) -> str:
+    """Return the path of etcd or etcdctl: the one that BENCH_ETCD or BENCH_ETCDCTL names, or else a new build."""
+    return os.environ.get(f"BENCH_{name.upper()}") or go_programs.built(name)
 
 
-def _run(groups: Sequence[_Group], common: str, rest_s: float) -> dict[str, Any]:
-    names = [row for group in groups for row in group.rows]
+def programs() -> dict[str, list[str]]:
+    return {**PROGRAMS, "etcd": [peer("etcd"), *PROGRAMS["etcd"][1:]]}
+
+
+def chosen_rows(names: Sequence[str]) -> list[str]:
+    """Return the rows that BENCH_ROWS selects."""
     try:
         chosen = [row for row in names if re.search(os.environ.get("BENCH_ROWS", ""), row)]
     except re.error as error:
         raise SystemExit(f"BENCH_ROWS is no regular expression: {error}") from None
     if not chosen:
         raise SystemExit(f"BENCH_ROWS matches none of these: {'; '.join(names)}")
+    return chosen
+
+
+def paired(turns: list[dict[str, float]], is_cost: bool) -> dict[str, Any]:
+    """Return each store's median, and Balsa's speed-up in each round and in the median one."""
+    by_round = [round((turn["balsa"] / turn["etcd"]) ** (-1 if is_cost else 1), 2) for turn in turns]
+    return {**_compared(turns), "ratio": statistics.median(by_round), "by round": by_round}
+
+
+def _run(groups: Sequence[_Group], common: str, rest_s: float) -> dict[str, Any]:
+    chosen = chosen_rows([row for group in groups for row in group.rows])
     figures: dict[str, Any] = {}
     with versions.chosen() as codes:
         baseline = {BASELINE: codes[BASELINE].program("balsa_store.member")} if BASELINE in codes else {}
         for group in groups:
             if rows := [row for row in group.rows if row in chosen]:
-                figures |= uvloop.run(_requests(_programs() | baseline, group, rows, common, rest_s))
+                figures |= uvloop.run(_requests(programs() | baseline, group, rows, common, rest_s))
     return figures
 
 
 async def _requests(
-    programs: dict[str, list[str]], group: _Group, rows: Sequence[str], common: str, rest_s: float
+    commands: dict[str, list[str]], group: _Group, rows: Sequence[str], common: str, rest_s: float
 ) -> dict[str, Any]:
-    figure, unit, exponent = ("max_ms", "ms", -1) if group.is_latency else ("per_s", "per s", 1)
+    figure, unit = ("max_ms", "ms") if group.is_latency else ("per_s", "per s")
 
     async def rates(turn: int, *loads: str) -> dict[str, float]:
         """Run these loads on each store, and return the figures of the last."""
@@ -170,27 +186,25 @@ async def _requests(
             first = (leaders[kind] + turn) % len(NAMES)
             for flags in loads:
                 await asyncio.sleep(rest_s)
-                found[kind] = (await _load(cluster, first, *common.split(), *flags.split()))[figure]
+                found[kind] = (await load(cluster, first, *common.split(), *flags.split()))[figure]
         return found
 
     figures = {}
-    async with running(list(programs), programs) as clusters:
+    async with running(list(commands), commands) as clusters:
         leaders = {kind: await each.leader() for kind, each in clusters.items()}
         await rates(0, *group.prepare)
         for row in rows:
             turns = [await rates(turn, *group.before_each, group.rows[row]) for turn in range(_ROUNDS)]
-            by_round = [round((each["balsa"] / each["etcd"]) ** exponent, 2) for each in turns]
-            ratios = {"ratio": statistics.median(by_round), "by round": by_round}
-            figures[f"{row}, {unit}"] = {**_compared(turns), **ratios}
+            figures[f"{row}, {unit}"] = paired(turns, group.is_latency)
             print(row, figures[f"{row}, {unit}"], flush=True)
     return figures
 
 
 async def _large(kind: str, values: str) -> dict[str, float]:
     """Fill a store, read all of it, and restart it. etcd's resident memory depends on what it has read."""
-    async with running((kind,), _programs()) as clusters:
+    async with running((kind,), programs()) as clusters:
         cluster, flags = clusters[kind], (f"--keys={_KEYS}", f"--size={_VALUE_BYTES}", f"--values={values}")
-        await _load(cluster, 0, "--clients=256", f"--total={_KEYS}", *flags)
+        await load(cluster, 0, "--clients=256", f"--total={_KEYS}", *flags)
         await asyncio.sleep(_SETTLE_S)
         fill_s = cluster.cpu_s()
         figures = {
@@ -198,10 +212,10 @@ async def _large(kind: str, values: str) -> dict[str, float]:
             **_memory(cluster, ""),
             "disk of a member, MiB": cluster.disk_mib(),
         }
-        await _load(cluster, 0, "--work=scan", *flags)
+        await load(cluster, 0, "--work=scan", *flags)
         figures |= {"CPU to read all, s": cluster.cpu_s() - fill_s, **_memory(cluster, " after reading all")}
         await cluster.stop()
-        await asyncio.gather(*map(cluster.restart, range(len(NAMES))))
+        await cluster.restart(*range(len(NAMES)))
         figures["CPU to restart, s"] = cluster.cpu_s()
         await asyncio.sleep(_SETTLE_S)
         figures[f"CPU to restart and rest for {_SETTLE_S:g} s, s"] = cluster.cpu_s()
@@ -219,7 +233,7 @@ def _memory(cluster: Cluster, when: str) -> dict[str, float]:
 
 async def _start_etcd() -> float:
     """Time three members whose certificates are made already."""
-    async with running(("etcd",), _programs()) as clusters:
+    async with running(("etcd",), programs()) as clusters:
         return clusters["etcd"].start_s
 
 
@@ -235,9 +249,10 @@ def _start_balsa() -> float:
             subprocess.run([*balsa, "down", "--now"], check=True, capture_output=True)
 
 
-async def _load(cluster: Cluster, first: int, *flags: str) -> dict[str, Any]:
+async def load(cluster: Cluster, first: int, *flags: str) -> dict[str, Any]:
     """Run the Go client, which begins at the member `first`, and return its figures."""
-    reach = go_programs.client_flags(cluster.urls[first:] + cluster.urls[:first], cluster.pki)
+    urls = [cluster.urls[number] for number in cluster.live()]
+    reach = go_programs.client_flags(urls[first:] + urls[:first], cluster.pki)
     command = [go_programs.built("load"), *reach, *flags]
     done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=True)
     if (figures := json.loads(done.stdout))["failed"]:

@@ -17,6 +17,7 @@ var (
 	cacert    = flag.String("cacert", "", "the authority of the members' certificates")
 	cert      = flag.String("cert", "", "the client's certificate")
 	key       = flag.String("key", "", "the client's key")
+	user      = flag.String("user", "", "NAME:PASSWORD with which to log in")
 )
 
 // Endpoints returns the URLs of all members.
@@ -30,8 +31,9 @@ func Client(urls ...string) *clientv3.Client {
 	if err != nil {
 		log.Fatal(err)
 	}
+	name, password, _ := strings.Cut(*user, ":")
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: urls, TLS: tls, DialTimeout: time.Minute, Logger: zap.NewNop(),
+		Endpoints: urls, TLS: tls, Username: name, Password: password, DialTimeout: time.Minute, Logger: zap.NewNop(),
 	})
 	if err != nil {
 		log.Fatal(err)
