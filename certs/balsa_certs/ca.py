@@ -86,6 +86,16 @@ class CertificateAuthority:
         key = ec.generate_private_key(ec.SECP256R1())
         return cls._self_signed(x509.Name([_common_name(common_name)]), key)
 
+    @classmethod
+    def without_secret(cls, common_name: str) -> CertificateAuthority:
+        """Derive a CA from its name alone, so that all processes get the same one without sharing a file.
+
+        Anybody can derive it, so its certificates state names and prove nothing.
+        """
+        number = int.from_bytes(hashlib.sha224(common_name.encode()).digest())
+        key = ec.derive_private_key(number, ec.SECP256R1())
+        return cls._self_signed(x509.Name([_common_name(common_name)]), key)
+
     def renewed(self) -> CertificateAuthority:
         """Return this CA with a new self-signed certificate that has today's dates. Name and key stay, so what it
         has signed stays valid.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -18,8 +17,6 @@ from balsa_certs.ca import CertificateAuthority
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_launcher.client import ApiClient, Refused
 from balsa_launcher.errors import ClusterError
-from balsa_store.member import flags as store_flags
-from balsa_tools.envtest import etcd_flags
 from tests.support import without_linux
 from tests.support.ports import free_port
 from tests.support.waiting import stretched, until
@@ -144,14 +141,6 @@ def test_a_program_that_cannot_start_leaves_its_reason_where_the_help_says(tmp_p
     assert done.returncode == 1
     assert reason in (tmp_path / "cache/balsa/envtest/last-failure.log").read_text()
     assert "balsa/envtest/last-failure.log" in "".join(balsa(tmp_path, "envtest", "--help").stdout.split())
-
-
-def test_every_flag_of_etcd_is_classified() -> None:
-    text = subprocess.run(["etcd", "--help"], capture_output=True, text=True, check=True).stdout
-    real = set(re.findall(r"^  --([\w-]+)", text, re.MULTILINE))
-    own = {each.removeprefix("--") for each in store_flags.parser().flag_names()}
-    assert len(real) > 70
-    assert real - own - set(etcd_flags.TABLE.names()) == set()
 
 
 @pytest.fixture

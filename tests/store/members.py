@@ -78,6 +78,7 @@ def arguments(directory: Path, tls: TlsFiles, name: str, url: str, cluster: str)
         *("--name", name, "--data-dir", str(directory / name), "--initial-cluster", cluster),
         *("--listen-client-urls", url, "--listen-peer-urls", peer_url),
         *("--cert-file", str(tls.cert), "--key-file", str(tls.key), "--trusted-ca-file", str(tls.ca)),
+        "--client-cert-auth",
         *("--peer-cert-file", str(peer_cert), "--peer-key-file", str(peer_key)),
         *("--peer-trusted-ca-file", str(tls.ca)),
     ]

@@ -53,6 +53,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--cert-file={home.pki / name}.crt",
         f"--key-file={home.pki / name}.key",
         f"--trusted-ca-file={home.pki}/store-ca.crt",
+        "--client-cert-auth",
         f"--peer-cert-file={home.pki / name}.crt",
         f"--peer-key-file={home.pki / name}.key",
         f"--peer-trusted-ca-file={home.pki}/store-ca.crt",

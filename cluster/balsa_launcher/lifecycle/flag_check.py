@@ -53,6 +53,8 @@ def check_encryption(flags: Sequence[str]) -> None:
 
 
 def _flag_parse_error(process: Process) -> str:
+    if process.component == "store":  # It takes etcd's flags too, and `check_store` parses them.
+        return ""
     module = importlib.import_module(COMPONENTS[process.component].module)
     if not hasattr(module, "parser"):  # a component needs only `main`
         return ""

@@ -17,7 +17,7 @@ from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.components import plan
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
-from balsa_store.member import config_file, flags
+from balsa_store.member import command_line, settings, urls
 
 _LOOPBACK = "127.0.0.1"
 _OF_ONE_MEMBER = ("name", "data_dir", "peer_cert_file")  # A peer certificate has the name of its member.
@@ -45,7 +45,7 @@ def _parsed(argv: Sequence[str]) -> Namespace:
     output = io.StringIO()
     try:
         with contextlib.redirect_stderr(output):
-            return flags.parser().parse_args(config_file.expanded(argv))
+            return command_line.parse(argv)
     except SystemExit:
         complaint = output.getvalue().rpartition("error: ")[2].strip()
         raise ClusterError(f"store does not accept these flags: {complaint}; nothing was changed") from None
@@ -58,6 +58,12 @@ def _problems(spec: ClusterSpec, planned: Namespace, actual: Namespace, is_alone
         yield f"--listen-client-fd: the supervisor passes no socket to a member; {_port_advice(spec)}"
     for url in _unserved(planned.listen_client_urls, actual.listen_client_urls, "--listen-client-urls"):
         yield f"--listen-client-urls: Balsa could not reach {planned.name} at {url}; {_port_advice(spec)}"
+    for address in settings.exposed_client_addresses(actual):
+        yield f"a cluster's store serves plain HTTP only on loopback addresses, and not on {address}"
+    if settings.peer_trust(actual) is settings.PeerTrust.ANYBODY:
+        yield "a cluster's members need their peer certificates, or anybody could pass for a member"
+    if actual.listen_client_http_urls:
+        yield "--listen-client-http-urls: Balsa checks a member's health at its client URL"
     if is_alone:
         return
     advice = "Balsa sets this flag for each member, and --stores sets the number of members"
@@ -71,10 +77,10 @@ def _problems(spec: ClusterSpec, planned: Namespace, actual: Namespace, is_alone
 def _unserved(planned_urls: str, actual_urls: str, flag: str) -> Iterator[str]:
     """Yield the planned loopback URLs whose port and scheme are in none of the actual URLs. Hosts are not compared,
     because any name may resolve to the loopback address. Raises FatalError."""
-    served = {(each.port, each.has_tls) for each in flags.listen_addresses(actual_urls, flag)}
-    for url in flags.split(planned_urls):
-        (planned,) = flags.listen_addresses(url, flag)
-        if planned.host == _LOOPBACK and (planned.port, planned.has_tls) not in served:
+    served = {(each.address.port, each.has_tls) for each in urls.parse(actual_urls, flag)}
+    for url in urls.split(planned_urls):
+        (planned,) = urls.parse(url, flag)
+        if planned.address.host == _LOOPBACK and (planned.address.port, planned.has_tls) not in served:
             yield url
 
 

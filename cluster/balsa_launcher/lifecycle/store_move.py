@@ -46,7 +46,7 @@ from balsa_launcher.wording import counted
 from balsa_store.backup import new_members
 from balsa_store.client import KeyValue, Op, PermissionDenied, StoreClient, StoreError, pages
 from balsa_store.client.types import prefix_end
-from balsa_store.member import config_file, flags
+from balsa_store.member import command_line
 from balsa_store.mvcc.index import TO_THE_END
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
@@ -159,7 +159,7 @@ def _move_to_own_store(home: Home, before: ClusterSpec, after: ClusterSpec, prog
 
 
 def _own_quota_bytes(spec: ClusterSpec) -> int:
-    given, _ = flags.parser().parse_known_args(config_file.expanded(spec.flags.get("store", ())))
+    given = command_line.parse(spec.flags.get("store", ()))
     return int(given.quota_backend_bytes)
 
 

@@ -64,6 +64,9 @@ class Parser(RedactingParser):
         """Return every flag that this parser takes, with its dashes."""
         return set(self._option_string_actions)
 
+    def action_of(self, flag: str) -> argparse.Action | None:
+        return self._option_string_actions.get(flag)
+
     def parse(self, argv: Sequence[str]) -> argparse.Namespace:
         """Parse the command line, with the values of the `--config` file as defaults. On an error, print one
         line and exit with status 2, as argparse does."""

@@ -44,6 +44,12 @@ class Probes:
             for name, check in checks.items():
                 self._probes[f"{path}/{name}".encode()] = partial(_run_checks, {name: check})
 
+    def only_version(self) -> Probes:
+        """Return the probes for a listener whose metrics and health checks have moved to another one."""
+        probes = Probes(self._service, self._metrics)
+        probes._probes = {b"/version": probes._version}
+        return probes
+
     def find(self, path: bytes) -> Probe | None:
         return self._probes.get(path)
 

@@ -87,5 +87,6 @@ def _command(name: str, members: dict[str, str]) -> str:
             f"--listen-client-urls=https://{host}:{CLIENT_PORT} --advertise-client-urls=https://{host}:{CLIENT_PORT}",
             f"--listen-peer-urls=https://{host}:{PEER_PORT}",
             *(f"--{side}{flag}={file}" for side in ("", "peer-") for flag, file in files.items()),
+            "--client-cert-auth",
         )
     )

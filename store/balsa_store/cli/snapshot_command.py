@@ -18,7 +18,7 @@ from balsa_base.program.process import FatalError
 from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
 from balsa_store.cli import credentials, snapshot_download
 from balsa_store.client import etcdctl_flags
-from balsa_store.member import flags
+from balsa_store.member import settings
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.errors import StorageError
 from balsa_store.raft.membership import Membership
@@ -145,10 +145,10 @@ def _restore(args: argparse.Namespace) -> None:
     machine = snapshot_file.load(args.file)
     if args.bump_revision:
         etcd_restore.bump_revision(machine, args.bump_revision)
-    directory = flags.data_dir(args)
+    directory = settings.data_dir(args)
     if not new_members.is_vacant(directory):
         raise FatalError(f"{directory} exists already, and is not an empty directory")
     args.listen_peer_urls = args.initial_advertise_peer_urls
-    membership = Membership.initial(flags.initial_cluster(args), args.initial_cluster_token)
+    membership = Membership.initial(settings.initial_cluster(args), args.initial_cluster_token)
     new_members.write(directory, machine, membership, f"{checksum} {args.bump_revision}".encode())
     print(f"Restored member {args.name} to {directory}")

@@ -1,7 +1,7 @@
 """One member as a process: its flags, its start, its listeners and its end.
 
 the process     main, housekeeping, exit_statuses, rescue
-configuration   flags, etcd_flags, config_file, lone_member
+configuration   flags, etcd_flags, command_line, config_file, settings, urls, own_certificates
 a first start   join, rejoin, new_cluster
 listeners       frontends, metrics_listener
 """

@@ -5,6 +5,9 @@ A frontend has the transports of one service: gRPC, the JSON gateway and the cha
     regular  for every client that is not one of the following
     guest    for a certificate from `--guest-ca-file` (see `guests`)
     plain    for a client without TLS on a port that serves TLS too, so that the member list gives it http:// URLs
+
+With `--listen-client-http-urls`, those listeners get frontends of their own, and only they serve the metrics and
+the health checks. The other listeners keep the gateway, because Balsa's own client calls it.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ from balsa_store.api.http.server import Server
 from balsa_store.api.probes import Probes
 from balsa_store.auth.reserved import ReservedKeys
 from balsa_store.client import channel_frames
-from balsa_store.member import flags
+from balsa_store.member import settings, urls
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.guests import GuestService
 from balsa_store.service.service import StoreService
@@ -50,7 +53,16 @@ Factory = Callable[[], asyncio.Protocol]
 @dataclass(frozen=True, slots=True)
 class _Frontend:
     server: Server
-    methods: GrpcMethods
+    methods: GrpcMethods | None  # None if it serves only HTTP
+
+
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """The frontends among which one listener chooses."""
+
+    regular: _Frontend
+    guest: _Frontend
+    plain: _Frontend
 
 
 class Frontends:
@@ -69,7 +81,6 @@ class Frontends:
         self._args = args
         self._service = service
         self._tokens = tokens
-        self._probes = probes
         self._calls = calls
         self._traffic = traffic
         nodes = Path(args.nodes_dir) if args.nodes_dir else None
@@ -77,31 +88,43 @@ class Frontends:
         self._guest_authorities = guest_authorities
         # Each server has its own limit on connections, so guests cannot lock others out.
         self.servers: list[Server] = []
-        self._regular = self._build(service)
-        self._guest = self._build(self._guest_service()) if guest_authorities else self._regular
-        has_mixed_ports = any(len(schemes) > 1 for schemes in flags.client_listeners(args).values())
-        self._plain = self._build(self._plain_service()) if has_mixed_ports else self._regular
+        http_urls = settings.http_urls(args)
+        client_probes = probes.only_version() if http_urls else probes
+        self._for_clients = self._choice(settings.client_urls(args), client_probes, has_grpc=True)
+        self._for_http = self._choice(http_urls, probes, has_grpc=False) if http_urls else self._for_clients
 
     def accepting(
-        self, schemes: Collection[str], tls: ssl.SSLContext | None, handshake_timeout_s: float
+        self,
+        schemes: Collection[str],
+        tls: ssl.SSLContext | None,
+        handshake_timeout_s: float,
+        is_http_only: bool = False,
     ) -> Factory:
         """Return the protocol factory for a listener that serves "http", "https" or both."""
+        choice = self._for_http if is_http_only else self._for_clients
         secure = tls_layer.accepting(
-            partial(_CertificateSelector, self._selector_for), tls, handshake_timeout_s
+            partial(_CertificateSelector, partial(self._selector_for, choice)), tls, handshake_timeout_s
         )
         if "http" not in schemes:
             return secure
-        frontend = self._plain if "https" in schemes else self._regular
+        frontend = choice.plain if "https" in schemes else choice.regular
         plain = partial(self._plain_connection, frontend)
         return partial(_SchemeSelector, secure, plain) if "https" in schemes else plain
+
+    def _choice(self, served: list[urls.Url], probes: Probes, has_grpc: bool) -> _Choice:
+        build = partial(self._build, probes=probes, has_grpc=has_grpc)
+        regular = build(self._service)
+        guest = build(self._guest_service()) if self._guest_authorities else regular
+        has_mixed_ports = any(len(schemes) > 1 for schemes in urls.schemes_by_address(served).values())
+        return _Choice(regular, guest, build(self._plain_service()) if has_mixed_ports else regular)
 
     def _plain_connection(self, frontend: _Frontend) -> asyncio.Protocol:
         return self._arrival(PlainProtocolSelector(frontend.server, frontend.methods), is_trusted=False)
 
-    def _selector_for(self, tls: ssl.SSLObject) -> asyncio.Protocol:
+    def _selector_for(self, choice: _Choice, tls: ssl.SSLObject) -> asyncio.Protocol:
         anchor = trust_anchor(tls)
         is_guest = anchor is None or anchor in self._guest_authorities  # An unknown CA gets the least access.
-        frontend = self._guest if is_guest else self._regular
+        frontend = choice.guest if is_guest else choice.regular
         return self._arrival(ProtocolSelector(frontend.server, frontend.methods), is_trusted=not is_guest)
 
     def _arrival(self, protocol: asyncio.Protocol, is_trusted: bool) -> asyncio.Protocol:
@@ -109,7 +132,7 @@ class Frontends:
         return Arrival(self._identifier, is_trusted, accept)
 
     def _guest_service(self) -> StoreService:
-        prefixes = (prefix.encode() for prefix in flags.split(self._args.guest_denied_prefixes))
+        prefixes = (prefix.encode() for prefix in urls.split(self._args.guest_denied_prefixes))
         service = GuestService(self._service, ReservedKeys(prefixes))
         if self._args.guest_host:
             service.client_url = partial(_with_host, self._args.guest_host)
@@ -122,31 +145,30 @@ class Frontends:
         service.client_url = _without_tls
         return service
 
-    def _build(self, service: StoreService) -> _Frontend:
+    def _build(self, service: StoreService, probes: Probes, has_grpc: bool) -> _Frontend:
         args = self._args
         tokens = self._tokens
         calls = self._calls
-        gateway = JsonGateway(service, tokens, self._probes, JsonStreams(service, tokens).handlers(), calls)
+        gateway = JsonGateway(service, tokens, probes, JsonStreams(service, tokens).handlers(), calls)
         server = Server(gateway, args.max_concurrent_connections)
-        server.extra_request_bytes = flags.extra_request_bytes(args)
-        server.origins = frozenset(origin.encode() for origin in flags.split(args.cors))
+        server.extra_request_bytes = settings.extra_request_bytes(args)
+        server.origins = frozenset(origin.removesuffix("/").encode() for origin in urls.split(args.cors))
         server.keepalive_min_time_s = args.grpc_keepalive_min_time
         server.certificates_name_users = args.client_cert_auth
         server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
         self.servers.append(server)
-        return _Frontend(
-            server, GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
-        )
+        methods = GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
+        return _Frontend(server, methods if has_grpc else None)
 
 
 def _with_host(host: str, url: str) -> str:
     parts = urlsplit(url)
-    return f"{parts.scheme}://{host}:{parts.port}" if parts.hostname in flags.LOOPBACK else url
+    return f"{parts.scheme}://{host}:{parts.port}" if parts.hostname in urls.LOOPBACK else url
 
 
 def _without_tls(url: str) -> str:
     parts = urlsplit(url)
-    return parts._replace(scheme="http").geturl() if parts.hostname in flags.LOOPBACK else url
+    return parts._replace(scheme="http").geturl() if parts.hostname in urls.LOOPBACK else url
 
 
 def _hand_over(transport: asyncio.Transport, protocol: asyncio.Protocol) -> None:

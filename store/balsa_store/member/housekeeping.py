@@ -18,7 +18,7 @@ from balsa_base.program import logs
 from balsa_base.program.scratch import ScratchSpace
 from balsa_base.program.ticks import POLL_S, tick
 from balsa_store.api.http.server import Server
-from balsa_store.member.flags import Retention
+from balsa_store.member.settings import Retention
 from balsa_store.mvcc.errors import Compacted, RequestError
 from balsa_store.mvcc.messages import CompactionRequest
 from balsa_store.raft.interface import Role

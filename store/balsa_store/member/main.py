@@ -32,19 +32,21 @@ from balsa_store.api.metrics import Metrics
 from balsa_store.api.probes import Probes
 from balsa_store.backup import etcd_directory, recovery
 from balsa_store.member import (
-    config_file,
-    etcd_flags,
+    command_line,
     flags,
     housekeeping,
-    lone_member,
     metrics_listener,
     new_cluster,
+    own_certificates,
     rejoin,
     rescue,
+    settings,
+    urls,
 )
 from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.frontends import Frontends
 from balsa_store.member.join import ask_cluster, join_context
+from balsa_store.member.settings import PeerTrust
 from balsa_store.raft.config import Limits as RaftLimits
 from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.engine import RaftNode
@@ -77,70 +79,61 @@ def main(argv: list[str]) -> int:
         argv = argv[1:]
     # A cluster's members do not follow the shell that started it.
     environment = {} if watchdog.VARIABLE in os.environ else dict(os.environ)
-    variable_flags = flags.of_environment(environment)
-    try:
-        argv, without_effect = etcd_flags.sift(argv, parser().flag_names())
-    except ValueError as error:
-        parser().error(str(error))
+    reading = command_line.read(argv, environment)
 
     async def warn_and_serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-        if without_effect:
-            log.warning("these flags have no effect", flags=",".join(without_effect))
-        if not args.config_file:
-            if unknown := flags.unknown_variables(environment):
-                log.warning("these variables have no effect", variables=",".join(unknown))
-            for flag in flags.overridden(variable_flags, argv):
-                log.warning("a flag overrides its ETCD_ variable; etcd would refuse to start", flag=flag)
+        for why in dict.fromkeys(reading.without_effect.values()):
+            labels = (label for label, reason in reading.without_effect.items() if reason == why)
+            log.warning(settings.NO_EFFECT, settings=",".join(labels), why=why)
         await serve(args, lifecycle)
 
-    words = config_file.expanded([*variable_flags, *argv])
-    return process.run("store", parser(), words, warn_and_serve, works_in_batches=True)
+    return process.run("store", parser(), reading.words, warn_and_serve, works_in_batches=True)
 
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    flags.check(args)
-    for (host, port), schemes in flags.client_listeners(args).items():
-        if "http" in schemes and host not in flags.LOOPBACK:
-            log.warning(
-                "serving client traffic insecurely; this is strongly discouraged!", address=f"{host}:{port}"
-            )
+    settings.check(args)
+    for message, fields in settings.warnings(args):
+        log.warning(message, **fields)
     _refuse_data_of_etcd(args)
-    flags.choose_durability(args)
-    new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
-    if flags.is_alone(args) or flags.has_plain_peers(args):
-        lone_member.make_certificates(args)
+    settings.choose_durability(args)
+    new_cluster.prepare(settings.data_dir(args), args.name, args.force_new_cluster)
+    args.peer_trust = settings.peer_trust(args)
+    if args.peer_trust is not PeerTrust.FILES:
+        own_certificates.make_for_peers(args, args.peer_trust)
+    if settings.makes_client_certificate(args):
+        own_certificates.make_for_clients(args)
     try:
         while not lifecycle.stopping.is_set():
             await _serve_or_rejoin(args, lifecycle)
     except (StorageError, OSError) as error:
         if isinstance(error, Diverged | Differs):
-            recovery.keep_stopped(flags.data_dir(args))
-        if not isinstance(error, Forgotten) and not recovery.advice_after(error, flags.data_dir(args)):
+            recovery.keep_stopped(settings.data_dir(args))
+        if not isinstance(error, Forgotten) and not recovery.advice_after(error, settings.data_dir(args)):
             raise FatalError(str(error)) from error
-        raise fatal(error, flags.data_dir(args)) from error
+        raise fatal(error, settings.data_dir(args)) from error
 
 
 def _refuse_data_of_etcd(args: argparse.Namespace) -> None:
     try:
-        etcd_directory.check(flags.data_dir(args))
+        etcd_directory.check(settings.data_dir(args))
         if not args.data_dir:
-            etcd_directory.check_default(args.name, flags.data_dir(args))
+            etcd_directory.check_default(args.name, settings.data_dir(args))
     except StorageError as error:
         raise FatalError(str(error)) from error
     except OSError as error:
-        raise fatal(error, flags.data_dir(args)) from error
+        raise fatal(error, settings.data_dir(args)) from error
 
 
 async def _serve_or_rejoin(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     """Run the member until it is stopped, or has made room for a new one. Raises as `_serve` does."""
-    recovery.check_not_kept_stopped(flags.data_dir(args))
+    recovery.check_not_kept_stopped(settings.data_dir(args))
     try:
-        if args.rejoin and flags.joins(args):
+        if args.rejoin and settings.joins(args):
             await _ends_before_stop(lifecycle, rejoin.take_place(args, _peer_contexts(args)[1]))
         if not lifecycle.stopping.is_set():
             await _serve(args, lifecycle)
     except (Corrupted, Differs, Foreign, Incomplete) as damage:
-        if isinstance(damage, Differs) and not await is_only_in_memory(damage, flags.data_dir(args)):
+        if isinstance(damage, Differs) and not await is_only_in_memory(damage, settings.data_dir(args)):
             raise
         await _ends_before_stop(lifecycle, rejoin.replace_damaged(args, _peer_contexts(args)[1], damage))
     except Forgotten as error:
@@ -166,11 +159,12 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time, time.time)
     tokens = TokenKeeper(loop.time, args.auth_token_ttl)
-    scratch = ScratchSpace(flags.data_dir(args), housekeeping.exit_on_damage)
+    scratch = ScratchSpace(settings.data_dir(args), housekeeping.exit_on_damage)
     machine = StoreMachine(leases, tokens, scratch)
     disk = MeasuredDisk()
+    config = await _raft_config(args, reloaders)
     engine = RaftNode(
-        await _raft_config(args, reloaders),
+        config,
         machine,
         disk=disk,
         version=lambda: machine.version,
@@ -182,8 +176,10 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     machine.on_auth_command = engine.save_commit_index  # a crash must not bring revoked access back
     sockets = _listen(args)
-    if not await _ends_before_stop(lifecycle, _start(engine, [sock for sock, _ in sockets])):
+    if not await _ends_before_stop(lifecycle, _start(engine, [sock for sock, *_ in sockets])):
         return  # stopped during the start, in which a repair may wait long for other members
+    if args.peer_trust is PeerTrust.ANYBODY and settings.is_alone(args):
+        _refuse_peers_while_alone(config, engine)
     # This is a plain signal handler, since the event loop would run its own only after the timers.
     signal.signal(signal.SIGCONT, lambda *_: engine.note_suspension())
     calls = Calls(timed=args.metrics == "extensive")
@@ -196,13 +192,14 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     listeners: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine, args))]
     try:
-        if addresses := flags.metrics_addresses(args):
-            tasks.append(asyncio.create_task(metrics_listener.serve(args, addresses, _bind, probes)))
+        if args.listen_metrics_urls:
+            tasks.append(asyncio.create_task(metrics_listener.serve(args, probes)))
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         tokens.replaced()  # the log does not show which of the replayed tokens have expired
-        for sock, schemes in sockets if not lifecycle.stopping.is_set() else ():
-            accept = frontends.accepting(schemes, client_tls, HANDSHAKE_TIMEOUT_S)
+        for sock, schemes, is_http_only in sockets if not lifecycle.stopping.is_set() else ():
+            accept = frontends.accepting(schemes, client_tls, HANDSHAKE_TIMEOUT_S, is_http_only)
             listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
+        if listeners:
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, frontends.servers, leases, reloaders, loop.time)
         work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
@@ -213,7 +210,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     finally:
         for listener in listeners:
             listener.close()
-        for sock, _ in sockets:
+        for sock, *_ in sockets:
             sock.close()
         for task in tasks:
             task.cancel()
@@ -222,12 +219,12 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await asyncio.gather(engine.stop(), *(server.stop(STOP_GRACE_S) for server in frontends.servers))
         if traffic.recorder is not None:
             traffic.recorder.close()
-        rescue.save_if_homeless(flags.data_dir(args), service)
+        rescue.save_if_homeless(settings.data_dir(args), service)
 
 
 def _recorder(args: argparse.Namespace) -> Recorder | None:
     if args.record_requests:
-        return Recorder(args.name, flags.data_dir(args) / "member" / "requests")
+        return Recorder(args.name, settings.data_dir(args) / "member" / "requests")
     return Recorder(args.name, None) if is_logged() else None
 
 
@@ -258,7 +255,7 @@ def _background(
         housekeeping.tend_collector(service),
         *map(housekeeping.sweep_connections, servers),
         housekeeping.notify_progress(service, args.watch_progress_notify_interval),
-        _forever(housekeeping.auto_compact(service.as_member(), flags.retention(args), now)),
+        _forever(housekeeping.auto_compact(service.as_member(), settings.retention(args), now)),
         *([_forever(rejoin.promote_itself(service.engine))] if args.rejoin and not args.stay_learner else []),
         *(reloader.run() for reloader in reloaders),
     ]
@@ -279,12 +276,12 @@ async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
     failure = await engine.wait_stopped()
     if isinstance(failure, Diverged | Forgotten):
         raise failure
-    raise fatal(failure, flags.data_dir(args)) from failure
+    raise fatal(failure, settings.data_dir(args)) from failure
 
 
 def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Reloader]]:
     """Return the TLS context for clients with its reloader, or None and no reloader if no listener uses TLS."""
-    if not flags.has_tls_clients(args):
+    if not settings.has_tls_clients(args):
         return None, []
     try:
         context = server_context(args.cert_file, args.key_file, args.trusted_ca_file or None)
@@ -315,9 +312,22 @@ def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLCon
     key = args.peer_key_file
     ca = args.peer_trusted_ca_file
     try:
-        return server_context(cert, key, ca), client_context(ca, cert, key, min_tls13=True)
+        server = server_context(cert, key, ca)
+        client = client_context(ca, cert, key, min_tls13=True)
     except CertsError as error:
         raise FatalError(str(error)) from error
+    client.check_hostname = args.peer_trust is not PeerTrust.ANYBODY
+    return server, client
+
+
+def _refuse_peers_while_alone(config: RaftConfig, engine: RaftNode) -> None:
+    """Fail each handshake on the peer port until a second member is added. Anybody could read the log there."""
+
+    def judge(*_: object) -> int | None:
+        return None if len(engine.status().members) > 1 else ssl.ALERT_DESCRIPTION_ACCESS_DENIED
+
+    assert config.server_tls is not None
+    config.server_tls.sni_callback = judge
 
 
 async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> RaftConfig:
@@ -326,27 +336,28 @@ async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> R
     try:
         server, client = _peer_contexts(args)
         reloaders += [Reloader(context, cert, key) for context in (server, client)]
-        members = flags.initial_cluster(args)
+        members = settings.initial_cluster(args)
         join = None
-        if flags.joins(args) and args.join_endpoints:
+        if settings.joins(args) and args.join_endpoints:
             join = await ask_cluster(
-                flags.split(args.join_endpoints), join_context(args, client), members[args.name]
+                urls.split(args.join_endpoints), join_context(args, client), members[args.name]
             )
         return RaftConfig(
             name=args.name,
-            data_dir=flags.data_dir(args),
+            data_dir=settings.data_dir(args),
             initial_members=members,
             cluster_token=args.initial_cluster_token,
             join=join,
-            existing=flags.joins(args),
-            listen_urls=flags.split(args.listen_peer_urls),
-            advertise_client_urls=flags.split(args.advertise_client_urls or args.listen_client_urls),
+            existing=settings.joins(args),
+            listen_urls=urls.split(args.listen_peer_urls),
+            listen_sockets=_peer_sockets(args),
+            advertise_client_urls=urls.split(args.advertise_client_urls or args.listen_client_urls),
             server_tls=server,
             client_tls=client,
             heartbeat_interval_s=args.heartbeat_interval / 1000,
             election_timeout_s=args.election_timeout / 1000,
             snapshot_count=args.snapshot_count,
-            limits=RaftLimits(request_bytes=RaftLimits().request_bytes + flags.extra_request_bytes(args)),
+            limits=RaftLimits(request_bytes=RaftLimits().request_bytes + settings.extra_request_bytes(args)),
         )
     except ValueError as error:
         raise FatalError(str(error)) from error
@@ -355,7 +366,7 @@ async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> R
 def _limits(args: argparse.Namespace) -> Limits:
     election_timeout_s = args.election_timeout / 1000
     return Limits(
-        request_bytes=args.max_request_bytes,
+        request_bytes=settings.request_bytes(args),
         txn_ops=args.max_txn_ops,
         quota_bytes=args.quota_backend_bytes or Limits().quota_bytes,
         request_timeout_s=5.0 + 2 * election_timeout_s,
@@ -363,28 +374,20 @@ def _limits(args: argparse.Namespace) -> Limits:
     )
 
 
-def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, set[str]]]:
-    """Bind the client sockets, and return each with the schemes that it serves."""
-    if args.listen_client_fd is not None:
-        return [
-            (socket.socket(fileno=os.dup(args.listen_client_fd)), {"https"})
-        ]  # a restart needs the original
-    listeners = flags.client_listeners(args).items()
-    return [(_bind(flags.ListenAddress(*address)), schemes) for address, schemes in listeners]
+def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, set[str], bool]]:
+    """Bind the client sockets, and return each with its schemes, and with whether it serves only HTTP."""
+    listeners = []
+    regular = settings.client_urls(args)
+    if args.listen_client_fd is not None:  # A restart needs the original descriptor.
+        listeners.append((socket.socket(fileno=os.dup(args.listen_client_fd)), {"https"}, False))
+        regular = []
+    for given, is_http_only in ((regular, False), (settings.http_urls(args), True)):
+        for address, schemes in urls.schemes_by_address(given).items():
+            listeners.append((urls.bind(address), schemes, is_http_only))
+    return listeners
 
 
-def _bind(address: flags.ListenAddress) -> socket.socket:
-    sock = None
-    try:
-        family, kind, protocol, _, where = socket.getaddrinfo(
-            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )[0]
-        sock = socket.socket(family, kind, protocol)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind(where)
-    except OSError as error:
-        if sock is not None:
-            sock.close()
-        raise FatalError(f"cannot listen on {address.host}:{address.port}: {error}") from error
-    sock.setblocking(False)
-    return sock
+def _peer_sockets(args: argparse.Namespace) -> list[socket.socket]:
+    """Bind the peer sockets if one of them is a Unix socket. Otherwise the engine binds them."""
+    addresses = [url.address for url in urls.parse(args.listen_peer_urls, "--listen-peer-urls")]
+    return list(map(urls.bind, addresses)) if any(address.port is None for address in addresses) else []

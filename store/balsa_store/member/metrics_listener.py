@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from balsa_base.program import logs
 from balsa_base.program.process import FatalError
@@ -15,8 +14,7 @@ from balsa_certs.tls import Reloader, server_context
 from balsa_store.api.http.parser import Request
 from balsa_store.api.http.server import Response, Server, Stream
 from balsa_store.api.probes import Probes
-from balsa_store.member import housekeeping
-from balsa_store.member.flags import ListenAddress
+from balsa_store.member import housekeeping, settings, urls
 
 _MAX_CONNECTIONS = 64  # a limit of its own, so that peers without a certificate cannot crowd out clients
 _HANDSHAKE_TIMEOUT_S = 10.0
@@ -24,12 +22,7 @@ _HANDSHAKE_TIMEOUT_S = 10.0
 _log = logs.get("store")
 
 
-async def serve(
-    args: argparse.Namespace,
-    addresses: Sequence[ListenAddress],
-    bind: Callable[[ListenAddress], socket.socket],
-    probes: Probes,
-) -> None:
+async def serve(args: argparse.Namespace, probes: Probes) -> None:
     """Serve metrics and health probes at `--listen-metrics-urls` until cancelled, with the TLS settings of the
     client listeners. Raises FatalError.
     """
@@ -37,13 +30,15 @@ async def serve(
     listeners = list[asyncio.Server]()
     try:
         reloaders = []
-        for address in addresses:
+        for url in settings.metrics_urls(args):
             accept: Callable[[], asyncio.Protocol] = server.protocol
-            if address.has_tls:
+            if url.has_tls:
                 context = server_context(args.cert_file, args.key_file, args.trusted_ca_file or None)
                 reloaders.append(Reloader(context, args.cert_file, args.key_file))
                 accept = tls_layer.accepting(server.protocol, context, _HANDSHAKE_TIMEOUT_S)
-            listeners.append(await asyncio.get_running_loop().create_server(accept, sock=bind(address)))
+            listeners.append(
+                await asyncio.get_running_loop().create_server(accept, sock=urls.bind(url.address))
+            )
         _log.info("serving metrics", urls=args.listen_metrics_urls)
         await asyncio.gather(
             housekeeping.sweep_connections(server), *(reloader.run() for reloader in reloaders)

@@ -23,7 +23,7 @@ from balsa_base.program.overload import stretched
 from balsa_base.program.process import FatalError
 from balsa_store.auth.errors import UserNotFound
 from balsa_store.client import MemberInfo, PermissionDenied, StoreClient, StoreError
-from balsa_store.member import flags
+from balsa_store.member import settings, urls
 from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.join import join_context
 from balsa_store.raft.errors import Forgotten, NewerFormat, StorageError
@@ -42,7 +42,7 @@ log = logs.get("store")
 def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
     """Remove this member's unused directory, so that it can join as a new member. Raises FatalError if it has
     data."""
-    directory = flags.data_dir(args)
+    directory = settings.data_dir(args)
     if not is_unused(directory, OsDisk()):  # only the user can know what the data there is worth
         remedy = f"Or move {directory / 'member'} out of its directory, and --rejoin replaces the member"
         raise FatalError(f"{lost}. {remedy}", status=EXIT_FORGOTTEN)
@@ -52,7 +52,7 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
 
 def is_possible(args: argparse.Namespace) -> bool:
     """Return whether the flags let this member rejoin the cluster as a new one, and name members to contact."""
-    return bool(args.rejoin and (args.join_endpoints or len(flags.initial_cluster(args)) > 1))
+    return bool(args.rejoin and (args.join_endpoints or len(settings.initial_cluster(args)) > 1))
 
 
 async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage: StorageError) -> None:
@@ -61,7 +61,7 @@ async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage:
     Its files are set aside only after a majority without it has agreed, which therefore has every committed
     entry.
     """
-    directory = flags.data_dir(args)
+    directory = settings.data_dir(args)
     refusal = fatal(damage, directory)
     if not is_possible(args) or isinstance(damage, NewerFormat):
         raise refusal from damage
@@ -79,7 +79,7 @@ async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage:
 
 async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
     """Have the cluster replace the member at this one's peer URLs with a new learner. Raises FatalError."""
-    peer_urls = flags.initial_cluster(args)[args.name]
+    peer_urls = settings.initial_cluster(args)[args.name]
     client_tls = join_context(args, tls)
     try:
         async with asyncio.timeout(stretched(DEADLINE_S)):
@@ -97,7 +97,7 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
     except (StoreError, OSError, TimeoutError) as error:
         raise FatalError(
             (
-                f"this member has no log in {flags.data_dir(args)}, and the cluster cannot add it now "
+                f"this member has no log in {settings.data_dir(args)}, and the cluster cannot add it now "
                 f"({str(error) or 'no answer in time'}). If most members are gone or have lost their data, "
                 "the cluster has no quorum. Nothing was changed; "
                 "docs/guides/store-recovery.md describes what to do"
@@ -118,14 +118,14 @@ async def _awaited_others(args: argparse.Namespace, tls: ssl.SSLContext) -> list
 async def _others(args: argparse.Namespace, tls: ssl.SSLContext) -> list[str]:
     """Return the client URLs of the other members. Raises OSError."""
     if args.join_endpoints:
-        return flags.split(args.join_endpoints)
-    members = flags.initial_cluster(args)
+        return urls.split(args.join_endpoints)
+    members = settings.initial_cluster(args)
     peers = [url for name, urls in members.items() if name != args.name for url in urls]
     answer = await who_is_there(peers, tls)
-    urls = [url for member in answer.members if member.name != args.name for url in member.client_urls]
-    if not urls:
+    others = [url for member in answer.members if member.name != args.name for url in member.client_urls]
+    if not others:
         raise OSError("they have not begun themselves")
-    return urls
+    return others
 
 
 async def _at(client: StoreClient, peer_urls: Sequence[str]) -> MemberInfo | None:

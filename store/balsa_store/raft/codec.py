@@ -18,7 +18,7 @@ import msgspec
 
 from balsa_store.raft.errors import ProtocolError
 
-MAX_FRAME_BYTES = 32 * 1024 * 1024
+MAX_FRAME_BYTES = 40 * 1024 * 1024
 """Holds the largest entry: a batch of commands, or one command of the largest size."""
 
 LENGTH = struct.Struct("<I")

@@ -10,29 +10,17 @@ import pytest
 from balsa_base.program.process import FatalError, Lifecycle
 from balsa_store.backup import recovery
 from balsa_store.client import StoreClient
-from balsa_store.member import config_file, flags, main, new_cluster
+from balsa_store.member import flags, main, new_cluster, settings
 from balsa_store.raft.errors import StorageError
 from tests.store.members import Cluster, client_context_of, running_cluster
 from tests.support.ports import free_port
 from tests.support.tables import outcome
 
 in_process = pytest.mark.usefixtures("in_process")
-FILE = """
-name: m1
-wal-dir:
-max-wals: 5
-enable-pprof: false
-initial-cluster:
-log-format: console
-force-new-cluster: no
-watch-progress-notify-interval: 5000000000
-client-transport-security: {cert-file: c, client-cert-auth: false, auto-tls: false}
-peer-transport-security: {key-file: k, allowed-cn: []}
-"""
 
 
 def checked(words: str):
-    flags.check(args := flags.parser().parse(words.split()))
+    settings.check(args := flags.parser().parse(words.split()))
     return args
 
 
@@ -45,62 +33,13 @@ def test_clients_need_tls_once_a_certificate_is_given() -> None:
 @pytest.mark.parametrize(
     ("words", "expected"),
     [
-        ("--initial-cluster=default=http://localhost:1,b=http://192.0.2.1:1", "--peer-cert-file is needed"),
         ("--initial-cluster=default=http://localhost:1,b=https://localhost:2", "--peer-cert-file is needed"),
-        (
-            "--initial-cluster=default=http://[::1]:1,b=http://[::1]:2 --listen-peer-urls=http://0.0.0.0:1",
-            "--peer-cert-file is needed",
-        ),
         ("--listen-metrics-urls=https://127.0.0.1:1", "--cert-file is needed"),
         ("--listen-metrics-urls=2381", "--listen-metrics-urls: '2381' is not"),
     ],
 )
 def test_what_needs_certificates(words: str, expected: str) -> None:
     assert outcome(FatalError, checked, words).startswith(expected)
-
-
-def test_the_file_replaces_all_flags(tmp_path: Path, capsys) -> None:
-    (path := tmp_path / "etcd.yml").write_text(FILE)
-    args = flags.parser().parse(config_file.expanded(["--data-dir=d", "--config-file", str(path)]))
-    expected = {
-        "name": "m1",
-        "data_dir": None,
-        "log_format": "text",
-        "force_new_cluster": False,
-        "watch_progress_notify_interval": 5,
-        "cert_file": "c",
-        "client_cert_auth": False,
-        "peer_key_file": "k",
-    }
-    assert {name: getattr(args, name) for name in expected} == expected
-    assert capsys.readouterr().err.splitlines() == [
-        "warning: beside --config-file, these are ignored: --data-dir",
-        f"warning: {path}: these have no effect: max-wals",
-    ]
-
-
-@pytest.mark.parametrize(
-    ("text", "complaint"),
-    [
-        ("wal-dir: /fast", "wal-dir is refused"),
-        ("peer-transport-security: {allowed-cn: [a]}", "peer-allowed-cn is refused"),
-        ("client-transport-security: {auto-tls: true}", "auto-tls is refused"),
-        ("client-transport-security: {crl-file: revoked}", "crl-file is refused"),
-        ("host-whitelist: a.example", "host-whitelist is refused"),
-        ("auth-token: jwt,priv-key=k", "auth-token is refused"),
-        ("enable-grpc-gateway: false", "enable-grpc-gateway is refused"),
-        ("bcrypt-cost: 14", "bcrypt-cost is refused"),
-        ("config-file: other", "cannot be set in this file"),
-        ("listen-client-urls: [a, b]", "takes one value"),
-        ("peer-transport-security: yes", "expected a mapping"),
-        ("name: [", "etcd.yml: "),
-    ],
-)
-def test_a_file_that_is_refused(tmp_path: Path, capsys, text: str, complaint: str) -> None:
-    (path := tmp_path / "etcd.yml").write_text(text)
-    with pytest.raises(SystemExit):
-        config_file.expanded([f"--config-file={path}"])
-    assert complaint in capsys.readouterr().err
 
 
 async def status_of(port: int, line: str, tls=None) -> int:
@@ -168,19 +107,6 @@ def test_a_start_after_a_crash_has_the_previous_cluster_or_the_new(tmp_path, lef
         (tmp_path / name / f"of-{name}").mkdir(parents=True)
     new_cluster.prepare(tmp_path, "m1", False)
     assert [str(each.relative_to(tmp_path)) for each in tmp_path.glob("*/*")] == [f"member/of-{expected}"]
-
-
-def test_a_number_in_the_file_may_have_an_exponent(tmp_path) -> None:
-    (path := tmp_path / "etcd.yaml").write_text("quota-backend-bytes: 8.589934592e+09\nname: 1e3\n")
-    args = flags.parser().parse(config_file.expanded(["--config-file", str(path)]))
-    assert (args.quota_backend_bytes, args.name) == (8589934592, "1e3")
-
-
-def test_a_file_may_ask_for_what_the_store_does_anyway(tmp_path, capsys) -> None:
-    text = "{cors: '', proxy: 'off', auth-token: simple, tls-min-version: TLS1.2, enable-grpc-gateway: true}"
-    (path := tmp_path / "etcd.yaml").write_text(text)
-    assert config_file.expanded([f"--config-file={path}"]) == [f"--config-file={path}"]
-    assert capsys.readouterr().err == ""
 
 
 ETCD_FILES = ["member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"]

@@ -10,7 +10,7 @@ from balsa_store.auth import messages as m
 from balsa_store.auth.passwords import hash_password
 from balsa_store.client import PermissionDenied, StoreError
 from balsa_store.client.login import Login
-from balsa_store.member import config_file
+from balsa_store.member import command_line
 from balsa_store.state import log_commands
 from tests.store.members import running_cluster
 from tests.support.waiting import eventually
@@ -78,7 +78,7 @@ async def test_a_login_outranks_the_certificate(tls, tmp_path):
 @pytest.mark.parametrize("named_writes", [False, True])
 async def test_a_certificate_names_nobody_without_client_cert_auth(tls, tmp_path, named_writes):
     (path := tmp_path / "etcd.yml").write_text("client-transport-security: {client-cert-auth: false}")
-    flags = config_file.expanded([f"--config-file={path}"])
+    flags = command_line.read([f"--config-file={path}"], {}).words
     async with (
         running_cluster(tmp_path, tls, flags=flags) as cluster,
         cluster.client(named_writes=named_writes) as client,

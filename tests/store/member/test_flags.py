@@ -9,7 +9,7 @@ import pytest
 
 from balsa_base.program import logs
 from balsa_base.program.process import FatalError
-from balsa_store.member import etcd_flags, flags
+from balsa_store.member import flags, settings
 from tests.store.members import Cluster
 from tests.support.tables import outcome
 
@@ -37,17 +37,17 @@ def test_defaults_are_etcds() -> None:
 @pytest.mark.parametrize(
     ("mode", "text", "expected"),
     [
-        ("periodic", "0", flags.Retention()),
-        ("periodic", "2", flags.Retention(period_s=7200)),
-        ("periodic", "30m", flags.Retention(period_s=1800)),
-        ("revision", "0", flags.Retention()),
-        ("revision", "50", flags.Retention(revisions=50)),
+        ("periodic", "0", settings.Retention()),
+        ("periodic", "2", settings.Retention(period_s=7200)),
+        ("periodic", "30m", settings.Retention(period_s=1800)),
+        ("revision", "0", settings.Retention()),
+        ("revision", "50", settings.Retention(revisions=50)),
         ("revision", "5m", "--auto-compaction-retention: invalid literal for int() with base 10: '5m'"),
     ],
 )
 def test_retention(mode: str, text: str, expected: object) -> None:
     args = parse(f"--auto-compaction-mode={mode} --auto-compaction-retention={text}")
-    assert outcome(FatalError, flags.retention, args) == expected
+    assert outcome(FatalError, settings.retention, args) == expected
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_retention(mode: str, text: str, expected: object) -> None:
     ],
 )
 def test_the_first_members(words: str, expected: object) -> None:
-    assert outcome(FatalError, flags.initial_cluster, parse(words)) == expected
+    assert outcome(FatalError, settings.initial_cluster, parse(words)) == expected
 
 
 @pytest.mark.parametrize(
@@ -79,6 +79,19 @@ def test_the_first_members(words: str, expected: object) -> None:
         (f"{CLIENTS} --client-cert-auth=false --peer-client-cert-auth=false", None),
         ("--cert-file=c --key-file=k", None),
         ("--listen-client-urls=http://0.0.0.0:1", None),
+        (f"{CLIENTS} --listen-client-urls=http://0.0.0.0:1", "--trusted-ca-file needs an https://"),
+        (f"{CLIENTS} --listen-client-urls=http://0.0.0.0:1,https://0.0.0.0:2", None),
+        (f"{CLIENTS} --listen-client-urls=http://127.0.0.1:1", None),
+        ("--auto-tls", None),
+        ("--auto-tls --cert-file=c", "--key-file is needed"),
+        ("--listen-client-urls=unixs://a:1", "--cert-file is needed"),
+        ("--listen-client-http-urls=https://a:1", "--cert-file is needed"),
+        (
+            "--listen-client-http-urls=http://127.0.0.1:2379",
+            "--listen-client-http-urls: 127.0.0.1:2379 is in",
+        ),
+        ("--initial-cluster=default=unix://a:1,b=unix://b:1", "--initial-cluster: members cannot reach"),
+        ("--peer-auto-tls --peer-client-cert-auth", "--peer-client-cert-auth needs --peer-trusted-ca-file"),
         ("--cert-file=c --key-file=k --client-cert-auth", "--client-cert-auth needs --trusted-ca-file"),
         ("--cert-file=c --key-file=k --guest-ca-file=g", "--guest-ca-file needs --trusted-ca-file"),
         ("--cert-file=c --key-file=k --record-requests", "--record-requests needs --trusted-ca-file"),
@@ -90,7 +103,7 @@ def test_the_first_members(words: str, expected: object) -> None:
     ],
 )
 def test_what_the_types_of_flags_cannot_say(words: str, expected: str | None) -> None:
-    found = outcome(FatalError, flags.check, parse(words))
+    found = outcome(FatalError, settings.check, parse(words))
     assert found is None if expected is None else found.startswith(expected)
 
 
@@ -108,20 +121,6 @@ async def test_a_start_that_fails_leaves_the_port_free(tmp_path, tls) -> None:
     assert (status, why.startswith(f"cannot listen on 127.0.0.1:{member.port}: ")) == (1, True)
 
 
-def test_etcds_variables_are_flags_that_the_command_line_overrides() -> None:
-    variables = {
-        "ETCD_DATA_DIR": "/d",
-        "ETCD_NAME": "a",
-        "ETCD_VERSION": "3.6",
-        "ETCD_HELP": "1",
-        "ETCD_KEY_FILE": "",
-    }
-    more = {"ETCD_LOG_LEVEL": "debug", "ETCD_LOGGER": "zap", "ETCD_AUTH_TOKEN_TTL": "9"}
-    args = flags.parser().parse([*flags.of_environment(variables | more), "--name=b"])
-    assert (str(args.data_dir), args.name, args.v, args.auth_token_ttl) == ("/d", "b", 4, 9)
-    assert parse("--log-level=info").v == parse("").v
-
-
 @pytest.mark.parametrize(
     ("name", "level"), [("warn", logging.WARNING), ("error", logging.ERROR), ("fatal", logging.ERROR)]
 )
@@ -133,62 +132,44 @@ def test_a_log_level_hides_less_severe_messages(name, level, monkeypatch, caplog
         assert root.level == level
 
 
-def test_only_flags_that_override_a_variable_are_reported():
-    variable_flags = flags.of_environment({"ETCD_DATA_DIR": "/d", "ETCD_NAME": "a", "ETCD_METRICS": "basic"})
-    argv = ["--name", "b", "--metrics=basic", "--snapshot-count=5"]
-    assert flags.overridden(variable_flags, argv) == ["--name", "--metrics"]
-
-
 @pytest.mark.parametrize(
-    "setting",
+    ("words", "trust"),
     [
-        "ETCD_CLIENT_CRL_FILE=revoked",
-        "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME=a",
-        "ETCD_PEER_CERT_ALLOWED_CN=a",
-        "ETCD_HOST_WHITELIST=a",
-        "ETCD_AUTO_TLS=true",
-        "ETCD_ENABLE_GRPC_GATEWAY=false",
-        "ETCD_WAL_DIR=/fast",
-        "ETCD_DISCOVERY_SRV=example",
+        ("", "NOBODY"),
+        ("--listen-peer-urls=https://192.0.2.1:1", "NOBODY"),
+        ("--listen-peer-urls=unix://a:1", "NOBODY"),
+        ("--listen-peer-urls=http://0.0.0.0:1", "NOBODY"),
+        ("--listen-peer-urls=http://localhost:1", "USER"),
+        ("--initial-cluster=default=http://127.0.0.2:1,b=http://[::1]:1", "USER"),
+        (
+            "--initial-cluster=default=http://[::1]:1,b=http://[::1]:2 --listen-peer-urls=http://[::]:1",
+            "USER",
+        ),
+        ("--initial-cluster=default=http://localhost:1,b=http://192.0.2.1:1", "ANYBODY"),
+        ("--initial-advertise-peer-urls=http://etcd-0.etcd:1", "ANYBODY"),
+        ("--initial-cluster=default=https://a:1,b=https://b:1 --peer-auto-tls", "ANYBODY"),
+        ("--initial-cluster=default=https://a:1,b=http://b:1", "FILES"),
+        (
+            "--initial-cluster=default=http://a:1,b=http://b:1 --peer-trusted-ca-file=t --peer-auto-tls",
+            "FILES",
+        ),
     ],
 )
-def test_a_variable_that_cannot_be_honoured_is_refused(setting):
-    variable, value = setting.split("=")
-    with pytest.raises(FatalError, match=f"{variable} is refused"):
-        flags.unknown_variables({variable: value})
+def test_only_explicit_flags_open_the_peer_port(words, trust):
+    args = parse(words)
+    assert settings.peer_trust(args).name == trust
+    is_warned = any("peer traffic insecurely" in message for message, _ in settings.warnings(args))
+    assert is_warned == (trust == "ANYBODY")
 
 
 @pytest.mark.parametrize(
-    ("line", "words", "without_effect"),
+    ("words", "warning"),
     [
-        ("--enable-pprof --name a --max-wals 5", "--name a", "--enable-pprof --max-wals"),
-        ("-name=a -log-outputs stderr -v 4", "--name=a --v 4", "--log-outputs"),
-        ("--auth-token simple --enable-grpc-gateway", "", "--auth-token --enable-grpc-gateway"),
-        ("--quota-backend-bytes -1 --unknown x -h", "--quota-backend-bytes -1 --unknown x -h", ""),
+        ("--peer-client-cert-auth=false", "--peer-client-cert-auth=false"),
+        ("--listen-client-http-urls=http://0.0.0.0:1", "serving client traffic insecurely"),
+        ("--max-request-bytes=104857600", "above its limit"),
     ],
 )
-def test_a_command_line_of_etcd(line, words, without_effect):
-    assert etcd_flags.sift(line.split(), flags.parser().flag_names()) == (
-        words.split(),
-        without_effect.split(),
-    )
-
-
-@pytest.mark.parametrize(
-    "line", ["--enable-grpc-gateway=false", "-auth-token jwt", "--auto-tls", "--wal-dir /w"]
-)
-def test_a_flag_that_cannot_be_honoured_is_refused(line):
-    with pytest.raises(ValueError, match="is refused"):
-        etcd_flags.sift(line.split(), flags.parser().flag_names())
-
-
-def test_only_variables_without_effect_are_reported():
-    of_services = [
-        "ETCD_PORT",
-        "ETCD_SERVICE_HOST",
-        "ETCD_SERVICE_PORT_PEER",
-        "ETCD_DISCOVERY_PORT_2379_TCP_ADDR",
-    ]
-    quiet = {"ETCD_NAME": "a", "ETCD_CORS": "*", "ETCD_WAL_DIR": "", "ETCDCTL_API": "3", "CORS": "a"}
-    reported = {"ETCD_MAX_WALS": "5", "ETCD_ROOT_PASSWORD": "p", "ETCD_VERSION": "3.6"}
-    assert flags.unknown_variables(dict.fromkeys(of_services, "1") | quiet | reported) == list(reported)
+def test_warnings(words, warning):
+    assert warning in str(list(settings.warnings(parse(words))))
+    assert list(settings.warnings(parse("--listen-client-urls=unix://a,http://127.0.0.2:1"))) == []

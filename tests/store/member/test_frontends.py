@@ -12,7 +12,7 @@ import pytest
 from balsa_base.program.process import FatalError
 from balsa_certs.tls import client_context
 from balsa_store.client import StoreClient, StoreError
-from balsa_store.member import flags
+from balsa_store.member import flags, settings
 from tests.store.api.grpc.peer import Peer, Refused
 from tests.store.members import Cluster
 from tests.store.tls_files import TlsFiles
@@ -84,4 +84,4 @@ async def test_each_port_serves_only_its_own_schemes(tls: TlsFiles, tmp_path: Pa
 @pytest.mark.parametrize("flag", ["--guest-denied-prefixes=/registry/", "--guest-host=host.test"])
 def test_limits_without_guests_are_refused(flag: str) -> None:
     with pytest.raises(FatalError, match="need --guest-ca-file"):
-        flags.check(flags.parser().parse([flag]))
+        settings.check(flags.parser().parse([flag]))

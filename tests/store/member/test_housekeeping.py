@@ -10,7 +10,7 @@ from cryptography import x509
 
 from balsa_store.cli import certs_command
 from balsa_store.member import housekeeping
-from balsa_store.member.flags import Retention
+from balsa_store.member.settings import Retention
 from balsa_store.raft.interface import Role
 
 

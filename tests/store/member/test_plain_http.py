@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from argparse import Namespace
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -12,7 +11,7 @@ import aetcd
 import pytest
 
 from balsa_base.program.process import FatalError
-from balsa_store.member import flags
+from balsa_store.member import urls
 from tests.support.ports import free_port
 from tests.support.waiting import eventually, stretched
 
@@ -93,4 +92,4 @@ async def test_only_the_pages_of_named_origins_are_served(port: int) -> None:
 )
 def test_what_is_refused(url: str, why: str) -> None:
     with pytest.raises(FatalError, match=why):
-        flags.has_tls_clients(Namespace(listen_client_urls=url, listen_client_fd=None))
+        urls.parse(url, "--listen-client-urls")

@@ -16,7 +16,7 @@ from balsa_store.auth.errors import InvalidToken, UserEmpty
 from balsa_store.auth.tokens import TOKEN_TTL_S
 from balsa_store.client.errors import PermissionDenied, StoreError
 from balsa_store.client.login import Login
-from balsa_store.member import config_file
+from balsa_store.member import command_line
 from balsa_store.member.frontends import Frontends
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.raft.core.applier import Applier
@@ -404,7 +404,7 @@ async def test_the_configuration_file_decides_whether_a_certificate_names_a_user
     tls: TlsFiles, tmp_path: Path, security: str, refusal: str | None
 ) -> None:
     (path := tmp_path / "etcd.yml").write_text(f"client-transport-security: {security}")
-    flags = config_file.expanded([f"--config-file={path}"])
+    flags = command_line.read([f"--config-file={path}"], {}).words
     async with running_cluster(tmp_path, tls, flags=flags) as cluster:
         gateway = Gateway(cluster.urls[0], tls)
         await gateway.post("/v3/auth/user/add", {"name": "client", "password": "pw"})

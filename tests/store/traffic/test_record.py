@@ -16,7 +16,7 @@ from balsa_store.client.login import Login
 from balsa_store.client.record_reader import Cursor
 from balsa_store.client.types import DeleteOp, PutOp, RangeOp
 from balsa_store.errors import NoLeader
-from balsa_store.member import flags
+from balsa_store.member import flags, settings
 from balsa_store.service import keep_alive
 from balsa_store.service.service import StoreService
 from balsa_store.traffic import connection, recorder
@@ -330,7 +330,7 @@ async def test_a_standalone_member_keeps_no_record_unasked(tls, tmp_path):
 
 def test_a_record_that_nobody_could_read_is_refused():
     with pytest.raises(FatalError, match="--record-requests needs an https"):
-        flags.check(
+        settings.check(
             flags.parser().parse(
                 ["--record-requests", "--trusted-ca-file=t", "--listen-client-urls=http://127.0.0.1:1"]
             )

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsa_base.program import durability
-from balsa_store.member import flags
+from balsa_store.member import settings
 from balsa_tools.bench import etcd, limits, loads, meter, plan, quotas, result, variants
 from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.division import Part
@@ -86,7 +86,7 @@ def test_only_a_temporary_cluster_runs_without_fsync(tmp_path, monkeypatch, name
         (tmp_path / named / "owner").touch()
     monkeypatch.setattr(durability, "is_on", True)
     monkeypatch.setenv(durability.NO_FSYNC_VARIABLE, str(tmp_path / named))
-    flags.choose_durability(Namespace(data_dir=tmp_path / "own/store"))
+    settings.choose_durability(Namespace(data_dir=tmp_path / "own/store"))
     before = durability.flushes()
     durability.sync_directory(tmp_path)
     assert durability.flushes() - before == syncs

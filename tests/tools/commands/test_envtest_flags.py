@@ -11,30 +11,25 @@ from balsa_base.program import logs
 from balsa_control_plane.api import feature_gates
 from balsa_control_plane.apiserver import main as apiserver
 from balsa_store.member import main as store
-from balsa_tools.envtest import apiserver_flags, etcd_flags, failures, programs
+from balsa_tools.envtest import apiserver_flags, failures, programs
 from balsa_tools.envtest.flags import translate
 
-PROGRAMS = {"etcd": (etcd_flags.TABLE, store), "kube-apiserver": (apiserver_flags.TABLE, apiserver)}
+PROGRAMS = {"etcd": store, "kube-apiserver": apiserver}
 STORE = "--etcd-servers=http://127.0.0.1:1"
 
 
 def translated(line):
-    program, *words = shlex.split(line)
-    table, component = PROGRAMS[program]
-    return translate(words, table, component.parser().flag_names())
+    return translate(shlex.split(line)[1:], apiserver_flags.TABLE, apiserver.parser().flag_names())
 
 
 @pytest.mark.parametrize(
     ("line", "passed", "ignored"),
     [
-        ("etcd --name=a --unsafe-no-fsync=true --log-level warn", "--name=a --log-level=warn", 1),
-        ("etcd -name a -max-wals 3 --pre-vote --log-format=console", "--name=a", 3),
         (
             "kube-apiserver --max-mutating-requests-inflight=0 --max-requests-inflight=9",
             "--max-requests-inflight=9",
             1,
         ),
-        ("etcd --enable-v2=false --host-whitelist '*' --tls-min-version=TLS1.3", "", 3),
         ("kube-apiserver --endpoint-reconciler-type=none -v 4 --profiling", "--v=4 --profiling", 1),
         (
             "kube-apiserver --insecure-port=0 '' --event_ttl 1m --profiling ''",
@@ -81,10 +76,8 @@ def test_what_only_tunes_is_left_out(line, passed, ignored):
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("etcd --client-crl-file=revoked.pem", "revoked certificates"),
-        ("etcd --enable-v2", "no v2 API"),
-        ("etcd --colour=red", "does not know this flag"),
-        ("etcd --name=a b", "neither a flag nor"),
+        ("kube-apiserver --colour=red", "does not know this flag"),
+        ("kube-apiserver --event-ttl=1m b", "neither a flag nor"),
         ("kube-apiserver --insecure-port=8080", "only HTTPS"),
         ("kube-apiserver --tls-min-version=VersionTLS13", "takes TLS 1.2"),
         ("kube-apiserver --admission-control-config-file a.yaml", "read no configuration"),
@@ -114,18 +107,11 @@ def test_admission_control_names_all_plugins_that_run():
     }
 
 
-@pytest.mark.parametrize(
-    ("program", "hidden"),
-    [
-        ("etcd", {"log-format", "config-file"}),
-        ("kube-apiserver", set()),
-    ],
-)
-def test_a_flag_has_one_class_and_leaves_the_table_when_balsa_gets_it(program, hidden):
-    table, component = PROGRAMS[program]
-    own = {each.removeprefix("--") for each in component.parser().flag_names()}
+def test_a_flag_has_one_class_and_leaves_the_table_when_balsa_gets_it():
+    table = apiserver_flags.TABLE
+    own = {each.removeprefix("--") for each in apiserver.parser().flag_names()}
     assert [name for name, count in Counter([*table.names(), *table.lists]).items() if count > 1] == []
-    assert own & set(table.names()) - set(table.rules) == hidden
+    assert own & set(table.names()) - set(table.rules) == set()
     assert set(table.lists) <= own
 
 
@@ -142,7 +128,7 @@ def run(tmp_path, monkeypatch):
     def run_program(line):
         program, *words = line.split()
         served = []
-        monkeypatch.setattr(PROGRAMS[program][1], "main", lambda flags: served.extend(flags) or 0)
+        monkeypatch.setattr(PROGRAMS[program], "main", lambda flags: served.extend(flags) or 0)
         return programs.main(program, programs.Extras(), list(words)), served
 
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
@@ -154,9 +140,14 @@ def run(tmp_path, monkeypatch):
 
 
 def test_each_ignored_flag_has_a_line_in_the_log(run, caplog):
-    assert run("etcd --name=a --unsafe-no-fsync=true") == (0, ["--name=a"])
     assert run(f"kube-apiserver {STORE} --watch-cache=false") == (0, ["--enable-add-ons=false", STORE])
-    assert [each.pairs["flag"] for each in caplog.records] == ["--unsafe-no-fsync", "--watch-cache"]
+    assert [each.pairs["flag"] for each in caplog.records] == ["--watch-cache"]
+
+
+def test_the_member_judges_the_flags_of_etcd_itself(run, tmp_path):
+    assert run("etcd -name a --max-wals=3") == (0, ["-name", "a", "--max-wals=3"])
+    assert run("etcd --enable-v2 --auth-token=jwt") == (2, [])
+    assert (tmp_path / "balsa/envtest/last-failure.log").read_text().count("balsa envtest: etcd: --") == 2
 
 
 def test_all_reasons_of_a_refusal_are_reported_at_once(run, capsys, tmp_path):

@@ -2,7 +2,7 @@
 
 assets     the directory with the scripts `etcd` and `kube-apiserver`, which `balsa envtest` prints
 programs   what those scripts run
-flags      which of a suite's flags are passed on, ignored or refused, by `apiserver_flags` and `etcd_flags`
+flags      which of the API server's flags are passed on, ignored or refused, by `apiserver_flags`
 failures   how the user learns why a program did not start
 children   the controllers, the scheduler and the simulated nodes, as processes
 """

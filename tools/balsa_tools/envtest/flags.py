@@ -1,4 +1,4 @@
-"""Turns the command line of etcd or kube-apiserver into that of Balsa's component.
+"""Turns the command line of kube-apiserver into that of Balsa's component.
 
 A flag that Balsa has is passed on. One that only tunes, or asks for what Balsa does anyway, is left out with a
 reason. One that changes behaviour or protects something is refused, and so is one that nobody has classified: a
@@ -76,7 +76,7 @@ def translate(words: Sequence[str], table: Table, own: Collection[str]) -> Trans
 
 
 def _pairs(words: Sequence[str], result: Translation) -> Iterator[tuple[str, str | None]]:
-    """Yield each flag's name and value, in any spelling that Go takes. Neither program has other arguments, but
+    """Yield each flag's name and value, in any spelling that Go takes. It has no other arguments, but
     envtest's former templates leave empty words."""
     rest = list(reversed(words))
     while rest:

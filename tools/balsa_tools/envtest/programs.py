@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import io
+import os
 import secrets
 import tempfile
 from collections.abc import Callable, Iterator
@@ -58,12 +59,11 @@ def main(program: str, extras: Extras, words: list[str]) -> int:
 
 
 def _run_as_etcd(words: list[str]) -> int:
+    from balsa_store.member import command_line, flags
     from balsa_store.member.main import main as store
-    from balsa_store.member.main import parser
-    from balsa_tools.envtest.etcd_flags import TABLE
 
-    flags, _ = _accept(words, TABLE, parser())
-    return _serve("store", store, flags)
+    _parsed(lambda: flags.parser().parse(command_line.read(words, os.environ).words))
+    return _serve("store", store, words)
 
 
 def _run_as_kube_apiserver(words: list[str], extras: Extras) -> int:
@@ -90,19 +90,24 @@ def _accept(words: list[str], table: Table, parser: Parser) -> tuple[list[str], 
     """
     result = translate(words, table, parser.flag_names())
     reasons = [f"{flag} is refused: {reason}" for flag, reason in result.refused.items()]
-    try:
-        with redirect_stderr(io.StringIO()) as usage:
-            args = parser.parse(result.flags)
-    except SystemExit as ended:
-        if not ended.code:  # the parser has printed --help
-            raise
-        raise Refused(*reasons, usage.getvalue().partition(": error: ")[2].strip()) from None
+    args = _parsed(lambda: parser.parse(result.flags), *reasons)
     if reasons:
         raise Refused(*reasons)
     logs.setup(args.v, args.log_format)
     for flag, reason in result.ignored.items():
         log.warning("ignored", flag=flag, reason=reason)
     return result.flags, args
+
+
+def _parsed(parse: Callable[[], argparse.Namespace], *other_reasons: str) -> argparse.Namespace:
+    """Call a parser. If it reports an error, raise Refused with the other reasons and the error's lines."""
+    try:
+        with redirect_stderr(io.StringIO()) as usage:
+            return parse()
+    except SystemExit as ended:
+        if not ended.code:  # the parser has printed --help
+            raise
+        raise Refused(*other_reasons, *usage.getvalue().partition(": error: ")[2].splitlines()) from None
 
 
 def _serve(component: str, serve: Callable[[list[str]], int], flags: list[str]) -> int:

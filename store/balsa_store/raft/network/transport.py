@@ -514,7 +514,7 @@ def address(url: str) -> tuple[str, int]:
 
 
 def _tune(sock: socket.socket | None) -> None:
-    if sock is not None:
+    if sock is not None and sock.family != socket.AF_UNIX:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if hasattr(socket, "TCP_USER_TIMEOUT"):  # elsewhere a dead peer takes TCP's own time to be noticed
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, DEAD_PEER_TIMEOUT_MS)

@@ -1,0 +1,231 @@
+"""What a member's parsed flags mean together: the defaults that depend on other flags, and what is refused."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+
+from balsa_base.program import durability
+from balsa_base.program.flags import parse_duration
+from balsa_base.program.process import FatalError
+from balsa_store.member import urls
+from balsa_store.member.flags import CLIENT_URL, LARGEST_REQUEST_BYTES
+from balsa_store.raft.storage.directory import has_log, is_newly_restored
+from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.service.limits import MAX_REQUEST_BYTES
+
+NO_EFFECT = "these settings have no effect"
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """Keep what is younger than `period_s`, or the last `revisions`; if both are None, nothing is compacted."""
+
+    period_s: float | None = None
+    revisions: int | None = None
+
+
+class PeerTrust(Enum):
+    """Whom a member accepts on its peer URLs. `own_certificates` makes the certificates for all but `FILES`."""
+
+    FILES = auto()  # those with a certificate of --peer-trusted-ca-file
+    NOBODY = auto()
+    USER = auto()  # the same user's processes on this machine
+    ANYBODY = auto()  # as etcd does with http:// URLs and with --peer-auto-tls
+
+
+def check(args: argparse.Namespace) -> None:
+    """Fill in the defaults that depend on other flags, and validate the flags together. Raises FatalError."""
+    if not args.listen_client_urls:  # A member without certificates serves this machine by HTTP.
+        has_tls = any((args.cert_file, args.key_file, args.trusted_ca_file, args.auto_tls))
+        args.listen_client_urls = CLIENT_URL if has_tls else CLIENT_URL.replace("https", "http")
+    retention(args)
+    _check_clients(args)
+    _check_peers(args)
+
+
+def _check_clients(args: argparse.Namespace) -> None:
+    # Each of these settings relies on the clients' certificates.
+    for name in ("client_cert_auth", "guest_ca_file", "record_requests"):
+        if getattr(args, name) and not args.trusted_ca_file:
+            raise FatalError(f"--{name.replace('_', '-')} needs --trusted-ca-file")
+    if (args.guest_denied_prefixes or args.guest_host) and not args.guest_ca_file:
+        raise FatalError("--guest-denied-prefixes and --guest-host need --guest-ca-file")
+    if args.record_requests and not has_tls_clients(args):
+        raise FatalError(
+            "--record-requests needs an https:// client URL, since only a client certificate can read it"
+        )
+    if args.trusted_ca_file and exposed_client_addresses(args) and not has_tls_clients(args):
+        raise FatalError("--trusted-ca-file needs an https:// client URL, or it would keep no client out")
+    if both := {url.address for url in client_urls(args)} & {url.address for url in http_urls(args)}:
+        raise FatalError(f"--listen-client-http-urls: {both.pop()} is in --listen-client-urls too")
+    needs_certificate = any(url.has_tls for url in metrics_urls(args)) or has_tls_clients(args)
+    if needs_certificate and not makes_client_certificate(args):
+        _check_files(args, ("cert_file", "key_file"), "clients connect by TLS")
+
+
+def _check_peers(args: argparse.Namespace) -> None:
+    if joins(args) and not args.join_endpoints and len(initial_cluster(args)) == 1:
+        raise FatalError(
+            "--initial-cluster-state=existing needs to know whom to ask: name the other members in "
+            "--initial-cluster, or give their client URLs in --join-endpoints"
+        )
+    if bool(args.join_cert_file) != bool(args.join_key_file):
+        raise FatalError("--join-cert-file and --join-key-file must be given together")
+    if not is_alone(args) and any(url.startswith(urls.UNIX_SCHEMES) for url in _peer_urls(args)):
+        raise FatalError("--initial-cluster: members cannot reach each other through Unix sockets")
+    trust = peer_trust(args)
+    if trust is PeerTrust.FILES:
+        peer_files = ("peer_cert_file", "peer_key_file", "peer_trusted_ca_file")
+        _check_files(args, peer_files, "other members connect by mutual TLS")
+    if trust is PeerTrust.ANYBODY and args.peer_client_cert_auth:
+        raise FatalError("--peer-client-cert-auth needs --peer-trusted-ca-file")
+
+
+def _check_files(args: argparse.Namespace, names: Sequence[str], reason: str) -> None:
+    for name in names:
+        if not getattr(args, name):
+            raise FatalError(f"--{name.replace('_', '-')} is needed: {reason}")
+
+
+def warnings(args: argparse.Namespace) -> Iterator[tuple[str, dict[str, object]]]:
+    """Yield the messages and fields that a member logs about flags that have passed `check`."""
+    for address in exposed_client_addresses(args):
+        yield "serving client traffic insecurely; this is strongly discouraged!", {"address": str(address)}
+    if peer_trust(args) is PeerTrust.ANYBODY:
+        why = "whoever reaches a peer URL can pass for a member; give each member a peer certificate"
+        yield "serving peer traffic insecurely; this is strongly discouraged!", {"why": why}
+    elif args.peer_client_cert_auth is False:
+        why = "members require each other's certificates, as in etcd with a trusted CA"
+        yield NO_EFFECT, {"settings": "--peer-client-cert-auth=false", "why": why}
+    if args.max_request_bytes > LARGEST_REQUEST_BYTES:
+        yield (
+            "--max-request-bytes is above its limit, which applies instead",
+            {"limit": LARGEST_REQUEST_BYTES},
+        )
+
+
+def client_urls(args: argparse.Namespace) -> list[urls.Url]:
+    return urls.parse(args.listen_client_urls, "--listen-client-urls")
+
+
+def http_urls(args: argparse.Namespace) -> list[urls.Url]:
+    return urls.parse(args.listen_client_http_urls, "--listen-client-http-urls")
+
+
+def metrics_urls(args: argparse.Namespace) -> list[urls.Url]:
+    return urls.parse(args.listen_metrics_urls, "--listen-metrics-urls")
+
+
+def exposed_client_addresses(args: argparse.Namespace) -> list[urls.Address]:
+    """Return the addresses at which other machines can call the API without TLS. Raises FatalError."""
+    plain = (url.address for url in (*client_urls(args), *http_urls(args)) if not url.has_tls)
+    return [address for address in plain if not address.is_local]
+
+
+def has_tls_clients(args: argparse.Namespace) -> bool:
+    """Tell whether any client listener uses TLS. Raises FatalError."""
+    has_tls_url = any(url.has_tls for url in (*client_urls(args), *http_urls(args)))
+    return has_tls_url or args.listen_client_fd is not None
+
+
+def makes_client_certificate(args: argparse.Namespace) -> bool:
+    """Tell whether --auto-tls applies. As in etcd, files take precedence."""
+    return bool(args.auto_tls) and not (args.cert_file or args.key_file)
+
+
+def peer_trust(args: argparse.Namespace) -> PeerTrust:
+    """Decide whom this member accepts as a peer. Raises FatalError."""
+    if any((args.peer_cert_file, args.peer_key_file, args.peer_trusted_ca_file)):
+        return PeerTrust.FILES
+    if args.peer_auto_tls:
+        return PeerTrust.ANYBODY
+    if not all(url.startswith("http://") for url in _peer_urls(args)):
+        return PeerTrust.NOBODY if is_alone(args) else PeerTrust.FILES
+    addresses = [url.address for url in urls.parse(",".join(_peer_urls(args)), "--initial-cluster")]
+    if not all(address.is_local or address.host in urls.WILDCARDS for address in addresses):
+        return PeerTrust.ANYBODY
+    # A container that listens on all addresses often has no home directory for the user's authority.
+    is_exposed = not all(
+        url.address.is_local for url in urls.parse(args.listen_peer_urls, "--listen-peer-urls")
+    )
+    return PeerTrust.NOBODY if is_exposed and is_alone(args) else PeerTrust.USER
+
+
+def _peer_urls(args: argparse.Namespace) -> list[str]:
+    return [url for member_urls in initial_cluster(args).values() for url in member_urls]
+
+
+def is_alone(args: argparse.Namespace) -> bool:
+    """Tell whether the flags describe a new store of one member."""
+    return args.initial_cluster_state == "new" and len(initial_cluster(args)) == 1
+
+
+def initial_cluster(args: argparse.Namespace) -> Mapping[str, Sequence[str]]:
+    """Return the peer URLs of each member by name. One name may be given several times for several URLs, as in
+    etcd.
+    """
+    text = args.initial_cluster
+    if not text:
+        return {args.name: urls.split(args.initial_advertise_peer_urls or args.listen_peer_urls)}
+    members: dict[str, list[str]] = {}
+    for pair in urls.split(text):
+        name, equals, url = pair.partition("=")
+        if not equals or not name or not url:
+            raise FatalError(f"--initial-cluster: {pair!r} is not NAME=URL")
+        members.setdefault(name, []).append(url)
+    if args.name not in members:
+        raise FatalError(f"--initial-cluster does not name this member, {args.name!r}")
+    if len({tuple(sorted(peer_urls)) for peer_urls in members.values()}) < len(members):
+        raise FatalError("--initial-cluster: two members have the same URL")
+    return members
+
+
+def retention(args: argparse.Namespace) -> Retention:
+    text = str(args.auto_compaction_retention)
+    try:
+        if args.auto_compaction_mode == "revision":
+            return Retention(revisions=int(text) or None)
+        # a bare number counts hours, as in etcd
+        period_s = int(text) * 3600.0 if text.isdigit() else parse_duration(text)
+    except (ValueError, argparse.ArgumentTypeError) as error:
+        raise FatalError(f"--auto-compaction-retention: {error}") from error
+    return Retention(period_s=period_s or None)
+
+
+def joins(args: argparse.Namespace) -> bool:
+    """Tell whether this is the first start of a member that was added to a running cluster."""
+    if args.initial_cluster_state != "existing":
+        return False
+    return not (has_log(data_dir(args), OsDisk()) or is_newly_restored(data_dir(args), OsDisk()))
+
+
+def data_dir(args: argparse.Namespace) -> Path:
+    return Path(args.data_dir or f"{args.name}.balsa")
+
+
+def choose_durability(args: argparse.Namespace) -> None:
+    """Turn fsync off if `balsa bench` asks for that, and this member's cluster is deleted when its owner ends.
+
+    It is no flag, so that no configuration of a lasting store can have it.
+    """
+    home = os.environ.get(durability.NO_FSYNC_VARIABLE)
+    if (
+        home
+        and Path(home, "owner").exists()
+        and data_dir(args).resolve().is_relative_to(Path(home).resolve())
+    ):
+        durability.turn_off()
+
+
+def request_bytes(args: argparse.Namespace) -> int:
+    return min(int(args.max_request_bytes), LARGEST_REQUEST_BYTES)
+
+
+def extra_request_bytes(args: argparse.Namespace) -> int:
+    """Return by how many bytes --max-request-bytes exceeds its default; the transports' limits grow by that."""
+    return max(request_bytes(args) - MAX_REQUEST_BYTES, 0)

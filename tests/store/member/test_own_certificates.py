@@ -1,0 +1,45 @@
+"""Whom a member trusts that was given no peer certificates."""
+
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+from balsa_base.program import user_directories
+from balsa_store.member import flags, own_certificates
+from balsa_store.member.settings import PeerTrust
+
+
+@pytest.fixture
+def authority_of(tmp_path, monkeypatch):
+    monkeypatch.setattr(user_directories, "data", lambda: tmp_path / "user")
+
+    def start(name, trust):
+        words = [f"--name={name}", f"--data-dir={tmp_path / name}", "--listen-peer-urls=http://localhost:1"]
+        own_certificates.make_for_peers(args := flags.parser().parse(words), trust)
+        return (
+            x509.load_pem_x509_certificate(Path(args.peer_trusted_ca_file).read_bytes())
+            .public_key()
+            .public_numbers()
+        )
+
+    return start
+
+
+def test_a_own_certificates_trusts_an_authority_that_nobody_else_has(authority_of):
+    shared = authority_of("a", PeerTrust.USER)
+    assert len({shared, *(authority_of(name, PeerTrust.NOBODY) for name in "bc")}) == 3
+
+
+@pytest.mark.parametrize("lost", ["ca.crt", "ca.key"])
+def test_the_local_members_of_a_user_share_an_authority_while_it_is_whole(authority_of, tmp_path, lost):
+    shared = authority_of("a", PeerTrust.USER)
+    assert authority_of("b", PeerTrust.USER) == shared
+    (tmp_path / "user" / own_certificates.DIRECTORY / lost).unlink()
+    assert authority_of("c", PeerTrust.USER) != shared
+
+
+def test_open_members_derive_one_authority_that_no_other_member_trusts(authority_of):
+    derived = authority_of("a", PeerTrust.ANYBODY)
+    assert authority_of("b", PeerTrust.ANYBODY) == derived
+    assert derived not in (authority_of("c", PeerTrust.USER), authority_of("d", PeerTrust.NOBODY))
