@@ -16,7 +16,8 @@ from dataclasses import dataclass
 PROTOCOL_VERSION = 2
 SESSIONS_VERSION = 3
 CONDITIONS_VERSION = 4
-LATEST_VERSION = CONDITIONS_VERSION
+LEASE_TIME_VERSION = 5
+LATEST_VERSION = LEASE_TIME_VERSION
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -37,7 +38,7 @@ COMPRESSED_SNAPSHOTS = Capability(SESSIONS_VERSION)
 CONDITIONAL_COMMANDS = Capability(CONDITIONS_VERSION)
 """The command `EnableConditions` has been applied. It enables all the capabilities below."""
 LEASE_STAMPS = Capability(CONDITIONS_VERSION)
-"""An expiry or a checkpoint names the stamp of its lease. Before, the leader proposes no checkpoints."""
+"""An expiry or a checkpoint names the stamp of its lease."""
 JOINT_RENEWALS = Capability(CONDITIONS_VERSION)
 """One command renews several leases."""
 RENEWALS_NEED_A_USER = Capability(CONDITIONS_VERSION)
@@ -48,6 +49,9 @@ ACCOUNTS_UNDER_ALARM = Capability(CONDITIONS_VERSION)
 """Users and roles can be changed under an alarm."""
 LARGE_TRANSACTIONS = Capability(CONDITIONS_VERSION)
 """Only the proposer limits the operations of a transaction. Before, every member also applies the default limit."""
+
+LEASE_TIME = Capability(LEASE_TIME_VERSION)
+"""The leader records in the log how long the leases have run, and one command expires several leases."""
 
 
 def is_readable(version: int) -> bool:

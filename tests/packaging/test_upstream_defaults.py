@@ -214,7 +214,7 @@ ETCD = """
     --snapshot-count                       10000  balsa_store.raft.config:RaftConfig.snapshot_count
     --snapshot-catchup-entries              5000  balsa_store.raft.config:RaftConfig.catch_up_entries
     period of compaction by revision          5m  balsa_store.member.housekeeping:REVISION_MODE_INTERVAL_S
-    period of lease checkpoints               5m  balsa_store.lease.clock:CHECKPOINT_INTERVAL_S
+    period of lease checkpoints               5m  balsa_store.lease.table:CHECKPOINT_INTERVAL_S
     period of lease expiry                   0.5  balsa_store.state.lease_keeper:EXPIRY_INTERVAL_S
     longest lease                     9000000000  balsa_store.lease.table:MAX_TTL_S
     lease of a lock's session                 1m  balsa_store.service.concurrency:DEFAULT_TTL_S

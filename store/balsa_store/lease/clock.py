@@ -1,10 +1,10 @@
 """Tracks the deadlines of leases on one member. Pure: the caller passes the time.
 
-Every member follows the renewals it applies, so that a new leader has deadlines at once: never too early ones,
-since it applied each renewal after the leader did. On taking office it adds the time since the lease's last
-renewal in which nobody led and so nobody could renew, up to the lease's full time. A member that knows no
-deadlines, after a snapshot, gives every lease its full time, or what was last checkpointed of a long one. A lease
-may live too long, never too short.
+The leader's deadlines decide. It records them in the log (see `LeaseTable.record_time`), and another member counts
+from the moment at which it applied the last record, or a later renewal. That moment is later than the leader's, so
+the member's deadline is never too early. On taking office a member adds the time in which nobody led and so nobody
+could renew, up to the lease's full time. A lease in a snapshot that has no recorded end gets its full time, or
+its checkpoint. A lease may live too long, never too short.
 
 A heap holds one entry per (re)newal; entries that a later one has overtaken are dropped when they surface,
 and the heap is rebuilt when most of it is stale.
@@ -13,13 +13,11 @@ and the heap is rebuilt when most of it is stale.
 from __future__ import annotations
 
 import heapq
-import math
 from collections.abc import Iterable
 
-from balsa_store.lease.table import Lease
+from balsa_store.lease.table import Lease, LeaseTable
 
-MAX_EXPIRED_PER_TURN = 1000
-CHECKPOINT_INTERVAL_S = 300.0  # as in etcd; only leases that are longer than this need a checkpoint
+MAX_EXPIRED_PER_TURN = 4000
 RETRY_S = 1.0  # an expiry whose proposal failed is due again after this
 _MAX_OUTAGES = 8
 
@@ -30,6 +28,7 @@ class LeaseClock:
         self._heap: list[tuple[float, int]] = []
         # The start and end of each outage that no deadline includes yet.
         self._outages: list[tuple[float, float]] = []
+        self.recorded_at = 0.0  # the moment that the table's lease time stands for
 
     def set(self, id: int, deadline: float) -> None:
         self._deadlines[id] = deadline
@@ -44,8 +43,9 @@ class LeaseClock:
         self._deadlines.pop(id, None)
 
     def restart(self, leases: Iterable[Lease], now: float) -> None:
-        """Give every lease its full TTL or its checkpointed time again, since the elapsed time is unknown."""
+        """Begin with the leases of a snapshot, whose age is unknown."""
         self._deadlines = {lease.id: _deadline_from(lease, now) for lease in leases}
+        self.recorded_at = now
         self._rebuild_heap()
 
     def note_outage(self, start: float, end: float) -> None:
@@ -56,24 +56,35 @@ class LeaseClock:
             (first_start, first_end), (next_start, next_end) = self._outages[:2]
             self._outages[:2] = [(next_start - (first_end - first_start), next_end)]
 
-    def take_office(self, leases: Iterable[Lease], now: float, silence_s: float) -> None:
+    def take_office(self, table: LeaseTable, now: float, silence_s: float) -> None:
         """Extend each lease's deadline on a new leader by `silence_s` and by the outages since its last renewal,
         but not beyond what `restart` would give.
         """
         self._deadlines = {
-            lease.id: min(self._after_outages(lease, now) + silence_s, _deadline_from(lease, now))
-            for lease in leases
+            lease.id: min(self._after_outages(table, lease, now) + silence_s, _deadline_from(lease, now))
+            for lease in table
         }
+        self.recorded_at = now  # The outage is no lease time.
         self._outages.clear()
         self._rebuild_heap()
 
-    def _after_outages(self, lease: Lease, now: float) -> float:
-        deadline = self._deadlines.get(lease.id, now + lease.ttl_s)
-        renewed_at = deadline - lease.ttl_s  # After a checkpoint this is too early, which only adds time.
+    def _after_outages(self, table: LeaseTable, lease: Lease, now: float) -> float:
+        deadline = self.recorded_deadline(table, lease)
+        counted_from = self.recorded_at
+        if deadline is None:
+            deadline = self._deadlines.get(lease.id, now + lease.ttl_s)
+            counted_from = (
+                deadline - lease.ttl_s
+            )  # After a checkpoint this is too early, which only adds time.
         for start, end in self._outages:
-            if end > renewed_at:
-                deadline += end - max(start, renewed_at)
+            if end > counted_from:
+                deadline += end - max(start, counted_from)
         return deadline
+
+    def recorded_deadline(self, table: LeaseTable, lease: Lease) -> float | None:
+        """Return the deadline that a leader has recorded for a lease, or None if it was renewed since then."""
+        remaining_s = table.recorded_remaining_s(lease)
+        return None if remaining_s is None else self.recorded_at + remaining_s
 
     def expired(self, now: float) -> list[int]:
         """Return the leases whose time is up, the oldest first; each is due again after `RETRY_S` unless it is
@@ -95,16 +106,6 @@ class LeaseClock:
 
     def remaining_s(self, id: int, now: float) -> float:
         return max(0.0, self._deadlines.get(id, now) - now)
-
-    def checkpoints(self, leases: Iterable[Lease], now: float) -> list[tuple[int, int]]:
-        """Return (id, remaining seconds) of the long leases, for the leader to propose every
-        `CHECKPOINT_INTERVAL_S`. The seconds are rounded up, so that a checkpoint never shortens a lease.
-        """
-        return [
-            (lease.id, math.ceil(self.remaining_s(lease.id, now)))
-            for lease in leases
-            if lease.ttl_s > CHECKPOINT_INTERVAL_S and self.remaining_s(lease.id, now) >= 1
-        ]
 
     def _rebuild_heap(self) -> None:
         self._heap = [(deadline, id) for id, deadline in self._deadlines.items()]

@@ -1,14 +1,19 @@
 """The lease table: which leases exist and which keys are attached to them. Pure, replicated, without a clock.
 
-Time is kept beside it (`balsa_store.lease.clock`), by every member for itself; only the leader acts on it, by
-proposing to revoke. Between that proposal and its application, the lease may be renewed, or revoked and granted
-again under the same ID. So an expiry and a checkpoint name the `Stamp` of the lease that the leader saw, and are
+Deadlines are kept beside it (`balsa_store.lease.clock`), by every member for itself; only the leader acts on them,
+by proposing to revoke. Between that proposal and its application, the lease may be renewed, or revoked and granted
+again under the same ID. So an expiry and a recorded end name the `Stamp` of the lease that the leader saw, and are
 void if the lease has another one by then, whatever the order in which the proposals arrive.
+
+The table has the *lease time*: the sum of the intervals that leaders have measured and recorded in the log. It
+never runs faster than real time, and stands still while there is no leader. A lease's end is recorded in lease
+time, so it means the same on every member and after a restart.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import math
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
@@ -16,6 +21,7 @@ from balsa_store.mvcc.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 
 MAX_TTL_S = 9_000_000_000  # etcd's limit
 MAX_LEASES = 1_000_000  # members refuse to grant more; what is in the log stays
+CHECKPOINT_INTERVAL_S = 300.0  # as in etcd; only leases that are longer than this get a checkpoint
 
 
 Stamp = tuple[int, int]
@@ -26,8 +32,11 @@ class Lease(msgspec.Struct):
     id: int
     ttl_s: int
     renewals: int = 0
-    remaining_s: int = 0  # checkpoint of a long lease's remaining time, 0 for none; see `LeaseClock.restart`
+    remaining_s: int = 0  # checkpoint of a long lease's remaining time, 0 for none; a backup keeps it
     keys: set[bytes] = msgspec.field(default_factory=set)
+    end_ms: int | msgspec.UnsetType = (
+        msgspec.UNSET
+    )  # in lease time; unset from a renewal until the next record
 
 
 class LeaseTable:
@@ -38,6 +47,9 @@ class LeaseTable:
         self.last_serial = 0
         self.serials: dict[int, int] = {}  # by lease ID; leases from before `agree_on_stamps` have none
         self.has_agreed_stamps = False  # true once every member gives each lease the same stamp
+        self.keeps_time = False  # true once every member reads the records of the lease time
+        self.time_records = 0
+        self.time_ms = 0
 
     def __len__(self) -> int:
         return len(self._leases)
@@ -54,7 +66,7 @@ class LeaseTable:
     def exists(self, id: int) -> bool:
         return id in self._leases
 
-    def keys_of(self, id: int) -> Iterable[bytes]:
+    def keys_of(self, id: int) -> Collection[bytes]:
         lease = self._leases.get(id)
         return lease.keys if lease is not None else ()
 
@@ -72,7 +84,37 @@ class LeaseTable:
         lease = self._own(self._get(id))
         lease.renewals += 1
         lease.remaining_s = 0
+        lease.end_ms = msgspec.UNSET
         return lease
+
+    def record_time(
+        self, number: int, elapsed_ms: int, remaining_ms: Iterable[tuple[int, Stamp, int]]
+    ) -> bool:
+        """Advance the lease time, and record the end of each listed lease that still has its stamp.
+
+        `elapsed_ms` counts from the record before `number`. If another record has taken that number, the interval
+        would count twice, so nothing changes and the result is False.
+        """
+        if number != self.time_records + 1:
+            return False
+        last_period = self.time_ms / 1000 // CHECKPOINT_INTERVAL_S
+        self.time_records = number
+        self.time_ms += elapsed_ms
+        for id, stamp, left_ms in remaining_ms:
+            if self.stamp(id) == stamp:
+                self._own(self._leases[id]).end_ms = self.time_ms + left_ms
+        if self.time_ms / 1000 // CHECKPOINT_INTERVAL_S != last_period:
+            self._checkpoint_long_leases()
+        return True
+
+    def recorded_remaining_s(self, lease: Lease) -> float | None:
+        """Return the time that a lease had left at the last record, or None if it was renewed since then."""
+        return None if lease.end_ms is msgspec.UNSET else (lease.end_ms - self.time_ms) / 1000
+
+    def _checkpoint_long_leases(self) -> None:
+        for lease in [lease for lease in self if lease.ttl_s > CHECKPOINT_INTERVAL_S]:
+            if remaining_s := self.recorded_remaining_s(lease):
+                self.checkpoint(lease.id, math.ceil(remaining_s))  # Rounding down would shorten the lease.
 
     def checkpoint(self, id: int, remaining_s: int) -> None:
         lease = self._leases.get(id)
@@ -130,7 +172,7 @@ class LeaseTable:
         """Return the lease for modification, after copying it if a dump still shares it."""
         if lease.id in self._dumped:
             self._dumped.discard(lease.id)
-            lease = Lease(lease.id, lease.ttl_s, lease.renewals, lease.remaining_s, set(lease.keys))
+            lease = msgspec.structs.replace(lease, keys=set(lease.keys))
             self._leases[lease.id] = lease
         return lease
 

@@ -95,12 +95,13 @@ async def time_to_live(service: Proposer, id: int, keys: bool) -> LeaseTimeToLiv
     except TimedOut:
         service.require_leader()  # etcd asks the leader, and reports that there is none.
         raise
+    await service.leases.catch_up(service.engine, service.machine.leases)
     await service.between_entries()
     service.auth.require_user()
     lease = service.machine.leases.find(id)
     if lease is None:
         return LeaseTimeToLiveResponse(id, -1, 0, [])
-    remaining_s = service.leases.remaining_s(id)
+    remaining_s = service.leases.remaining_s(service.machine.leases, lease)
     bound = await service.paced(slices.sorting(list(lease.keys), bytes)) if keys else []
     if service.machine.auth.enabled:
         await service.paced(slices.mapping(partial(_authorize_reading, service), bound))

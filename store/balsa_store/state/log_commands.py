@@ -92,7 +92,7 @@ class ExpireIfUnchanged(Request):
 
 
 class CheckpointIfUnchanged(Request):
-    """A command that records the remaining seconds of each lease that still has its stamp."""
+    """The checkpoint of data version 4, for each lease that still has its stamp. Members no longer propose it."""
 
     remaining: list[tuple[int, Stamp, int]]
 
@@ -102,6 +102,31 @@ class NoSpaceUnlessCompacted(Request):
 
     member_id: int
     compact_revision: int
+
+
+class EnableVersion(Request):
+    """A command that switches the cluster to data version 5 or later, which the commands below need. Like
+    `EnableConditions`, it needs no user."""
+
+    version: int
+
+
+class ExpireLeases(Request):
+    """A command that revokes each lease that still has its stamp, and has few keys."""
+
+    leases: list[tuple[int, Stamp]]
+
+
+class RecordLeaseTime(Request):
+    """A command that records how long the leases have run. See `LeaseTable.record_time`."""
+
+    number: int
+    elapsed_ms: int
+    remaining_ms: list[tuple[int, Stamp, int]]
+
+
+class AskLeaseTime(Request):
+    """A command that changes nothing, and makes the leader propose `RecordLeaseTime` at once."""
 
 
 # A write's name is its session, its sequence number, and the number below which all results are acknowledged.
@@ -138,6 +163,10 @@ Command = (
     | ExpireIfUnchanged
     | CheckpointIfUnchanged
     | NoSpaceUnlessCompacted
+    | EnableVersion
+    | ExpireLeases
+    | RecordLeaseTime
+    | AskLeaseTime
     | auth.AuthCommand
     | auth.As
 )
@@ -176,6 +205,10 @@ KINDS: dict[int, type[Command]] = {
     31: CheckpointIfUnchanged,
     32: NoSpaceUnlessCompacted,
     33: RenewLeases,
+    34: EnableVersion,
+    35: ExpireLeases,
+    36: RecordLeaseTime,
+    37: AskLeaseTime,
 }
 
 _VIEW_BYTES = 4096  # a view of a shorter command costs more than a copy

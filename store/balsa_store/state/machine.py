@@ -27,7 +27,7 @@ from balsa_store.auth.errors import OldRevision, UserEmpty
 from balsa_store.auth.table import AuthTable
 from balsa_store.data_version import Capability
 from balsa_store.errors import Corrupt
-from balsa_store.lease.table import Lease, LeaseTable
+from balsa_store.lease.table import Lease, LeaseTable, Stamp
 from balsa_store.mvcc import slices, snapshot
 from balsa_store.mvcc.errors import NoSpace, RequestError
 from balsa_store.mvcc.messages import (
@@ -77,6 +77,10 @@ class LeaseObserver(Protocol):
     def removed(self, id: int) -> None: ...
 
     def replaced(self, leases: Iterable[Lease]) -> None: ...
+
+    def time_recorded(self, elapsed_s: float) -> None: ...
+
+    def time_asked(self) -> None: ...
 
 
 class AuthObserver(Protocol):
@@ -147,6 +151,9 @@ class StoreMachine:
         table = LeaseTable.load(head.leases)
         if data_version.LEASE_STAMPS.is_in(head.version):
             table.agree_on_stamps(head.last_serial, head.serials)
+        table.keeps_time = data_version.LEASE_TIME.is_in(head.version)
+        table.time_records = head.time_records
+        table.time_ms = head.time_ms
         store = yield from snapshot.loading(keys, table, self._scratch)
 
         def put_in_place() -> None:
@@ -309,7 +316,7 @@ class StoreMachine:
                 self._switch_to(data_version.CONDITIONAL_COMMANDS.since)
             case c.SetDowngrade():
                 self.downgrade = command.target
-            case c.SetVersion():
+            case c.SetVersion() | c.EnableVersion():
                 self._switch_to(command.version)
             case c.OpenSession():
                 self.sessions.open(command.id)
@@ -327,6 +334,7 @@ class StoreMachine:
             raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
         if not self.has(data_version.LEASE_STAMPS) and data_version.LEASE_STAMPS.is_in(version):
             self.leases.agree_on_stamps()
+        self.leases.keeps_time = data_version.LEASE_TIME.is_in(version)
         self.version = version
 
     def _lease(self, command: c.Command) -> Result | Steps[Result]:
@@ -342,6 +350,14 @@ class StoreMachine:
             case c.ExpireIfUnchanged():
                 if self.leases.stamp(command.id) == command.stamp:
                     return self._revoke(command.id)
+            case c.ExpireLeases():
+                return self._expire_together(command.leases)
+            case c.RecordLeaseTime():
+                if self.leases.record_time(command.number, command.elapsed_ms, command.remaining_ms):
+                    self._observer.time_recorded(command.elapsed_ms / 1000)
+                    return LeaseResult(self.store.revision, 0, 0)
+            case c.AskLeaseTime():
+                self._observer.time_asked()
             case c.CheckpointIfUnchanged():
                 for id, stamp, remaining_s in command.remaining:
                     if self.leases.stamp(id) == stamp:
@@ -370,7 +386,17 @@ class StoreMachine:
         self._observer.removed(id)
         if len(keys) > slices.SLICE_KEYS:
             return self._revoking(id, keys)
-        return LeaseResult(self.store.delete_keys(list(keys)), id, 0)
+        return LeaseResult(self.store.delete_keys(list(keys)) if keys else self.store.revision, id, 0)
+
+    def _expire_together(self, leases: list[tuple[int, Stamp]]) -> list[LeaseResult]:
+        """Revoke each lease that still has its stamp. One that would take several slices needs its own command."""
+        results = []
+        for id, stamp in leases:
+            if self.leases.stamp(id) == stamp and len(self.leases.keys_of(id)) <= slices.SLICE_KEYS:
+                result = self._revoke(id)
+                assert isinstance(result, LeaseResult)
+                results.append(result)
+        return results
 
     def _revoking(self, id: int, keys: set[bytes]) -> Steps[LeaseResult]:
         listed = yield from slices.listing(keys)  # nothing changes the keys of a lease that is gone
@@ -424,6 +450,9 @@ _ALLOWED_UNDER_ALARM = (
     c.SetAlarm
     | c.NoSpaceUnlessCompacted
     | c.EnableConditions
+    | c.EnableVersion
+    | c.RecordLeaseTime
+    | c.AskLeaseTime
     | c.LeaseRenew
     | c.RenewLeases
     | c.LeaseCheckpoint

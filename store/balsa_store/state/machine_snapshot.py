@@ -1,8 +1,9 @@
 """The format of the state machine's snapshots.
 
-    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, serials, keys
+    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, serials,
+                                     lease time, keys
 
-The chunks of version, sessions and serials are left out until all members read them (see
+The chunks of version, sessions, serials and lease time are left out until all members read them (see
 `balsa_store.data_version`).
 """
 
@@ -35,12 +36,14 @@ _DOWNGRADE = b"D"
 _VERSION = b"V"
 _SESSION = b"S"
 _SERIALS = b"N"
+_LEASE_TIME = b"T"
 _encode = msgspec.msgpack.Encoder().encode
 _decode_alarms = msgspec.msgpack.Decoder(list[Alarm]).decode
 _decode_users = msgspec.msgpack.Decoder(auth.AuthState).decode
 _decode_leases = msgspec.msgpack.Decoder(list[Lease]).decode
 _decode_serials = msgspec.msgpack.Decoder(tuple[int, list[tuple[int, int]]]).decode  # (the last, by lease)
 _decode_version = msgspec.msgpack.Decoder(tuple[int, int]).decode  # (version, the sessions' clock)
+_decode_lease_time = msgspec.msgpack.Decoder(tuple[int, int]).decode  # (the records, milliseconds)
 _decode_session = msgspec.msgpack.Decoder(Session).decode
 
 
@@ -69,6 +72,7 @@ class MachineView:
         self._leases = machine.leases.dump()
         self._last_serial = machine.leases.last_serial
         self._serials = machine.leases.serials.copy()
+        self._lease_time = machine.leases.time_records, machine.leases.time_ms
         self._keys = snapshot.MvccView(machine.store)
 
     def chunks(self) -> Iterator[bytes]:
@@ -88,6 +92,8 @@ class MachineView:
                 serials = iter(self._serials.items())
                 for _ in range(len(self._serials) // LEASES_PER_CHUNK + 1):
                     yield _SERIALS + _encode((self._last_serial, list(islice(serials, LEASES_PER_CHUNK))))
+            if data_version.LEASE_TIME.is_in(self._version):
+                yield _LEASE_TIME + _encode(self._lease_time)
             yield from self._keys.chunks(_KEYS)
         finally:
             self.close()
@@ -120,6 +126,8 @@ class Head:
         self.leases: list[Lease] = []
         self.last_serial = 0
         self.serials: list[tuple[int, int]] = []
+        self.time_records = 0
+        self.time_ms = 0
         self.downgrade = ""
         self.version = data_version.PROTOCOL_VERSION
         self.session_clock = 0
@@ -145,6 +153,8 @@ def _split(chunks: Iterable[bytes], head: Head) -> Iterator[bytes]:
             elif kind == _SERIALS:
                 head.last_serial, serials = _decode_serials(body)
                 head.serials += serials
+            elif kind == _LEASE_TIME:
+                head.time_records, head.time_ms = _decode_lease_time(body)
             elif kind == _DOWNGRADE:
                 head.downgrade = body.decode()
             elif kind == _VERSION:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsa_store.data_version import CONDITIONAL_COMMANDS, Capability
+from balsa_store.data_version import CONDITIONAL_COMMANDS, NAMED_WRITES, Capability
 from balsa_store.raft.interface import Engine
 from balsa_store.state import log_commands as c
 
@@ -11,8 +11,8 @@ def command_for(capability: Capability, engine: Engine) -> c.Command | None:
     """Return the command that enables a capability, or None unless every member is known to read its version."""
     if not capability.is_in(engine.common_version()):
         return None
-    return (
-        c.EnableConditions()
-        if capability.comes_with(CONDITIONAL_COMMANDS)
-        else c.SetVersion(capability.since)
-    )
+    if capability.comes_with(NAMED_WRITES):
+        return c.SetVersion(capability.since)
+    if capability.comes_with(CONDITIONAL_COMMANDS):
+        return c.EnableConditions()
+    return c.EnableVersion(capability.since)

@@ -78,7 +78,7 @@ def _leases(traffic: Traffic, service: StoreService) -> slices.Steps[list[LeaseS
     states = []
     for id in [lease.id for lease in islice(service.machine.leases, MAX_LISTED)]:
         if (lease := service.machine.leases.find(id)) is not None:
-            remaining_s = service.leases.remaining_s(id)
+            remaining_s = service.leases.remaining_s(service.machine.leases, lease)
             keys = tuple(_keys(service, lease))
             states.append(
                 LeaseState(id, lease.ttl_s, remaining_s, traffic.lease_owners.get(id), len(lease.keys), keys)

@@ -3,8 +3,8 @@
 import pytest
 
 from balsa_store.lease import clock
-from balsa_store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
-from balsa_store.lease.table import MAX_TTL_S, Lease, LeaseTable
+from balsa_store.lease.clock import LeaseClock
+from balsa_store.lease.table import CHECKPOINT_INTERVAL_S, MAX_TTL_S, Lease, LeaseTable
 from balsa_store.state.lease_keeper import LeaseKeeper
 
 
@@ -27,11 +27,30 @@ def test_a_checkpoint_counts_only_within_the_leases_time(remaining_s, kept_s):
     assert table.find(1).remaining_s == kept_s
 
 
-def test_only_long_leases_with_a_second_left_are_checkpointed():
-    deadlines, long_s = LeaseClock(), int(CHECKPOINT_INTERVAL_S) + 1
-    for id, deadline in enumerate((100, 1, 0.9)):
-        deadlines.set(id, deadline)
-    assert deadlines.checkpoints([Lease(0, long_s - 1), Lease(1, long_s), Lease(2, long_s)], 0) == [(1, 1)]
+def test_only_long_leases_get_a_checkpoint_which_is_rounded_up():
+    table = LeaseTable()
+    interval_s = int(CHECKPOINT_INTERVAL_S)
+    for id, ttl_s in enumerate((interval_s, 1000, 1000)):
+        table.grant(id, ttl_s)
+    table.record_time(1, 1000 * interval_s - 1, [(id, table.stamp(id), 200_100) for id in (0, 1)])
+    assert [lease.remaining_s for lease in table] == [0, 0, 0]
+    table.record_time(2, 1, [])
+    assert [lease.remaining_s for lease in table] == [0, 201, 0]
+
+
+def test_of_two_records_that_count_from_the_same_one_only_the_first_is_applied():
+    (table := LeaseTable()).grant(1, 60)
+    assert table.record_time(1, 0, [(1, table.stamp(1), 60_000)])
+    assert table.record_time(2, 5000, [])
+    assert not table.record_time(2, 5000, [(1, table.stamp(1), 1)])
+    assert table.recorded_remaining_s(table.find(1)) == 55
+
+
+def test_a_record_does_not_change_a_dump():
+    (table := LeaseTable()).grant(1, 60)
+    (dumped,) = table.dump()
+    table.record_time(1, 0, [(1, table.stamp(1), 1000)])
+    assert table.recorded_remaining_s(dumped) is None
 
 
 def test_a_turn_expires_a_bounded_number_and_the_next_the_rest(monkeypatch):
@@ -56,11 +75,6 @@ def test_a_deadline_without_a_lease_expires_nothing():
     assert keeper.due(table) == []
 
 
-def test_a_checkpoint_rounds_up():
-    (deadlines := LeaseClock()).set(1, 500.1)
-    assert deadlines.checkpoints([Lease(1, 1000)], 0) == [(1, 501)]
-
-
 @pytest.mark.parametrize(("kept", "remaining_s"), [(3, 35), (2, 40)])
 def test_beyond_the_bound_the_oldest_outage_moves_up_to_the_next(monkeypatch, kept, remaining_s):
     monkeypatch.setattr(clock, "_MAX_OUTAGES", kept)
@@ -69,5 +83,5 @@ def test_beyond_the_bound_the_oldest_outage_moves_up_to_the_next(monkeypatch, ke
     deadlines.renewed(lease, 15)
     deadlines.note_outage(20, 30)
     deadlines.note_outage(40, 50)
-    deadlines.take_office([lease], now=100, silence_s=0)
+    deadlines.take_office(LeaseTable.load([lease]), now=100, silence_s=0)
     assert deadlines.remaining_s(1, 100) == remaining_s

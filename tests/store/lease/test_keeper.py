@@ -5,7 +5,9 @@ import asyncio
 import pytest
 
 from balsa_store.data_version import CONDITIONS_VERSION, SESSIONS_VERSION
-from balsa_store.lease.clock import CHECKPOINT_INTERVAL_S
+from balsa_store.lease.table import CHECKPOINT_INTERVAL_S
+from balsa_store.mvcc.messages import PutRequest
+from balsa_store.mvcc.slices import SLICE_KEYS
 from balsa_store.raft.interface import OutcomeUnknown
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
@@ -22,7 +24,9 @@ class Member:
         self.keeper = LeaseKeeper(lambda: now() + self.paused_s)
         self.machine = StoreMachine(self.keeper)
         self.engine = InstantEngine(self.machine)
-        self.engine.version = CONDITIONS_VERSION
+
+    def remaining_s(self, id):
+        return self.keeper.remaining_s(self.machine.leases, self.machine.leases.find(id))
 
     def lead(self, leading=True):
         self.keeper.on_leadership(self.machine.leases, leading)
@@ -99,19 +103,18 @@ async def test_a_new_leader_gives_back_the_time_in_which_nobody_could_renew(memb
     member.engine.has_leader = False
     await asyncio.sleep(leaderless_s)
     member.lead(False)
-    assert member.keeper.remaining_s(100) == 49
+    assert member.remaining_s(100) == 49
     member.lead()
-    assert member.keeper.remaining_s(100) - 50 - added_s in (-1, 0, 1)
+    assert member.remaining_s(100) - 50 - added_s in (-1, 0, 1)
 
 
-async def test_only_long_leases_are_checkpointed_and_only_now_and_then(member):
+async def test_the_time_is_recorded_only_while_there_are_leases(member):
     member.lead()
-    assert (await member.leases_after(CHECKPOINT_INTERVAL_S + 3), member.engine.index) == ([], 0)
-    await member.grant(300, 1000)
-    await asyncio.sleep(CHECKPOINT_INTERVAL_S - 5)
-    assert member.engine.index == 3  # the grants, and the switch to conditions
-    assert await member.leases_after(10) == [1000]
-    assert (member.machine.leases.find(1000).remaining_s // 10, member.engine.index) == (70, 5)
+    await asyncio.sleep(100.1)
+    assert member.engine.index == 0
+    await member.grant(1000)
+    await asyncio.sleep(10 * QUIET_INTERVAL_S)
+    assert member.machine.leases.time_records == 10
 
 
 async def test_a_member_looks_less_often_while_no_lease_is_about_to_end(member):
@@ -122,38 +125,73 @@ async def test_a_member_looks_less_often_while_no_lease_is_about_to_end(member):
     assert len(looks) == 10
 
 
-async def test_beside_an_older_member_leases_expire_by_the_command_that_it_reads(member):
-    member.engine.version, proposed, propose = SESSIONS_VERSION, [], member.engine.propose
+@pytest.mark.parametrize(
+    ("version", "expected"),
+    [
+        (SESSIONS_VERSION, [c.LeaseExpire(2, renewals=0)]),
+        (CONDITIONS_VERSION, [c.EnableConditions(), c.ExpireIfUnchanged(2, (0, 0))]),
+    ],
+)
+async def test_beside_an_older_member_leases_expire_by_the_command_that_it_reads(member, version, expected):
+    member.engine.version, proposed, propose = version, [], member.engine.propose
     await member.grant(2, 1000)
     member.engine.propose = lambda command: proposed.append(c.decode(command)) or propose(command)
     member.lead()
     assert await member.leases_after(CHECKPOINT_INTERVAL_S + 5) == [1000]
-    assert proposed == [c.LeaseExpire(2, renewals=0)]
+    assert proposed == expected
 
 
 @pytest.mark.parametrize(
     "meanwhile", [[c.LeaseRenew(310)], [c.LeaseRevoke(310), c.LeaseGrant(310, 310)]], ids=["renewed", "new"]
 )
-async def test_a_late_checkpoint_or_expiry_leaves_a_lease_alone_that_has_changed(member, meanwhile):
+async def test_a_late_record_or_expiry_leaves_a_lease_alone_that_has_changed(member, meanwhile):
     member.lead()
     await member.grant(310)
     await asyncio.sleep(10)
+    await member.engine.propose(c.encode(c.LeaseRenew(310)))
     delayed, propose = [], member.engine.propose
     member.engine.propose = lambda command: asyncio.sleep(0, delayed.append(command))
-    await asyncio.sleep(301)
-    assert {type(c.decode(each)) for each in delayed} == {c.CheckpointIfUnchanged, c.ExpireIfUnchanged}
+    await asyncio.sleep(311)
+    assert {type(c.decode(each)) for each in delayed} == {c.RecordLeaseTime, c.ExpireLeases}
     for command in (*map(c.encode, meanwhile), *delayed):
         await propose(command)
-    assert member.machine.leases.find(310).remaining_s == 0
+    assert member.machine.leases.recorded_remaining_s(member.machine.leases.find(310)) is None
 
 
-async def test_many_leases_are_checkpointed_in_several_commands(member, monkeypatch):
-    monkeypatch.setattr("balsa_store.state.lease_keeper._LEASES_PER_CHECKPOINT", 2)
-    member.lead()
+async def test_a_new_leader_records_many_leases_in_several_commands_at_once(member, monkeypatch):
+    monkeypatch.setattr("balsa_store.state.lease_keeper._LEASES_PER_RECORD", 2)
     await member.grant(1000, 1001, 1002)
-    await asyncio.sleep(CHECKPOINT_INTERVAL_S + 5)
-    assert all(each.remaining_s for each in member.machine.leases)
-    assert member.engine.index == 6
+    member.lead()
+    await asyncio.sleep(0.01)
+    leases = member.machine.leases
+    assert [*map(leases.recorded_remaining_s, leases)] == pytest.approx([1000, 1001, 1002], abs=0.01)
+    assert leases.time_records == 2
+
+
+async def test_leases_that_end_together_share_commands_that_delete_a_bounded_number_of_keys(member):
+    expired = []
+    member.keeper.on_expired = lambda id, revision, keys: expired.append((id, revision, len(keys)))
+    member.lead()
+    await member.grant(1000)
+    await asyncio.sleep(QUIET_INTERVAL_S + 0.1)
+    for id, keys in enumerate((0, 1, SLICE_KEYS - 1, SLICE_KEYS + 1, 1), start=1):
+        member.machine.apply(0, [c.encode(c.LeaseGrant(id, 2))])
+        member.machine.apply(0, [c.encode(PutRequest(b"%d/%d" % (id, n), b"", id)) for n in range(keys)])
+    revision = member.machine.store.revision
+    await asyncio.sleep(2.2)
+    groups = [c.ExpireLeases([(id, (id, 0)) for id in ids]) for ids in ((1, 2, 3), (5,))]
+    proposed, propose = [], member.engine.propose
+    member.engine.propose = lambda command: proposed.append(c.decode(command)) or propose(command)
+    assert await member.leases_after(0.1) == [1000]
+    assert proposed == [groups[0], c.ExpireIfUnchanged(4, (4, 0)), groups[1]]
+    assert expired == [(n + 1, revision + n, keys) for n, keys in enumerate((0, 1, 16, 16, 1))]
+
+
+async def test_more_leases_than_one_turn_takes_expire_without_a_pause(member, monkeypatch):
+    monkeypatch.setattr("balsa_store.lease.clock.MAX_EXPIRED_PER_TURN", 2)
+    member.lead()
+    member.machine.apply(0, [c.encode(c.LeaseGrant(id, 3)) for id in range(1, 60)])
+    assert await member.leases_after(3.3) == []
 
 
 async def lose_the_leader(member, seconds):
@@ -191,7 +229,7 @@ async def test_the_time_in_which_a_follower_was_paused_is_given_back(member):
     assert await member.leases_after(6) == []
 
 
-@pytest.mark.parametrize("ttl_s", [30, 1000], ids=["expiry", "checkpoint"])
+@pytest.mark.parametrize("ttl_s", [30, 1000], ids=["expiry", "record"])
 async def test_a_leader_that_was_replaced_while_it_was_paused_proposes_nothing(member, ttl_s):
     async def hear_of_the_successor():
         member.lead(False)
@@ -221,6 +259,7 @@ async def test_the_expiries_that_are_left_from_an_earlier_term_are_dropped(membe
         return propose(command)
 
     monkeypatch.setattr("balsa_store.state.lease_keeper.MAX_EXPIRIES_IN_FLIGHT", 1)
+    member.engine.version = CONDITIONS_VERSION  # Each lease has a command of its own.
     member.lead()
     await member.grant(30, 31)
     await asyncio.sleep(5)
@@ -233,9 +272,9 @@ async def test_an_outage_between_two_looks_at_the_leader_is_given_back(member):
     await asyncio.sleep(50.5)
     member.keeper._note_leader(has_leader=False)
     await asyncio.sleep(QUIET_INTERVAL_S)
-    before_s = member.keeper.remaining_s(100)
+    before_s = member.remaining_s(100)
     member.lead()
-    assert member.keeper.remaining_s(100) >= before_s + RECONNECT_S + QUIET_INTERVAL_S
+    assert member.remaining_s(100) >= before_s + RECONNECT_S + QUIET_INTERVAL_S
 
 
 async def test_one_confirmation_by_the_quorum_serves_all_expiries_that_are_due(member):
@@ -257,7 +296,7 @@ async def test_an_outage_counts_from_the_last_time_that_a_leader_was_seen(member
     member.engine.has_leader = False
     await asyncio.sleep(10)
     member.lead()
-    assert member.keeper.remaining_s(100) >= 100 - 25 * QUIET_INTERVAL_S + RECONNECT_S - 1
+    assert member.remaining_s(100) >= 100 - 25 * QUIET_INTERVAL_S + RECONNECT_S - 1
 
 
 async def test_a_lease_gets_back_only_the_outages_since_its_last_renewal(member):
@@ -266,8 +305,8 @@ async def test_a_lease_gets_back_only_the_outages_since_its_last_renewal(member)
     await member.grant(100)
     await asyncio.sleep(90)
     member.lead()
-    assert member.keeper.remaining_s(100) - RECONNECT_S in range(9, 13)
-    assert member.keeper.remaining_s(200) - RECONNECT_S in range(107, 115)
+    assert member.remaining_s(100) - RECONNECT_S in range(9, 13)
+    assert member.remaining_s(200) - RECONNECT_S in range(107, 115)
 
 
 async def test_of_many_outages_none_is_lost(member):
@@ -276,5 +315,5 @@ async def test_of_many_outages_none_is_lost(member):
     for _ in range(20):
         await lose_the_leader(member, 10)
     member.lead()
-    assert member.keeper.remaining_s(1000) >= 500 - 20 * QUIET_INTERVAL_S
-    assert member.keeper.remaining_s(1000) <= 500 + RECONNECT_S + QUIET_INTERVAL_S
+    assert member.remaining_s(1000) >= 500 - 20 * QUIET_INTERVAL_S
+    assert member.remaining_s(1000) <= 500 + RECONNECT_S + QUIET_INTERVAL_S
