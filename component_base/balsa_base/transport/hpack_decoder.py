@@ -1,5 +1,5 @@
-"""Decodes HPACK blocks into header fields (RFC 7541). A client that sends deadlines changes the table with every
-call, and a general decoder would take longer for that than the member takes for the call.
+"""Decodes HPACK blocks into header fields (RFC 7541). A general decoder would take longer for a request's
+headers than the server takes for the request.
 
 The static table and the Huffman code are those of the `hpack` package.
 
@@ -13,6 +13,7 @@ length of a number.
 from __future__ import annotations
 
 from collections import deque
+from functools import lru_cache
 
 from hpack.exceptions import HPACKError
 from hpack.huffman_table import decode_huffman
@@ -22,12 +23,14 @@ from balsa_base.transport.http2_frames import ErrorCode, Http2Error
 
 Field = tuple[bytes, bytes]
 
-TABLE_BYTES = 4096  # the protocol's default; we never announce another
+TABLE_BYTES = 4096  # the protocol's default; we never announce a larger one
 ENTRY_BYTES = 32  # HPACK counts this much for a field beyond its text
 MAX_NUMBER_SHIFT = 21  # four bytes after the prefix
+_CACHED_TEXTS = 128  # A client that uses no table repeats its names and most of its values.
 
 _STATIC: list[Field] = [(bytes(name), bytes(value)) for name, value in HeaderTable.STATIC_TABLE]
 _FIRST_DYNAMIC = len(_STATIC) + 1
+_decode_huffman = lru_cache(_CACHED_TEXTS)(decode_huffman)
 
 
 class BadBlock(Http2Error):
@@ -38,11 +41,10 @@ class BadBlock(Http2Error):
 
 
 class HpackDecoder:
-    def __init__(self, max_list_bytes: int) -> None:
-        self.changes = 0  # counts the table's changes; between two, equal blocks decode to equal fields
+    def __init__(self, max_list_bytes: int, limit_bytes: int = TABLE_BYTES) -> None:
         self._entries: deque[Field] = deque()
-        self._size_bytes = 0
-        self._limit_bytes = TABLE_BYTES
+        self.size_bytes = 0
+        self.limit_bytes = limit_bytes
         self._max_list_bytes = max_list_bytes
 
     def decode(self, block: bytes) -> list[Field]:
@@ -98,22 +100,20 @@ class HpackDecoder:
         return (name, value), position
 
     def _add(self, field: Field) -> None:
-        self.changes += 1
         self._entries.appendleft(field)
-        self._size_bytes += _entry_bytes(field)
+        self.size_bytes += _entry_bytes(field)
         self._evict()
 
     def _resize(self, limit_bytes: int) -> None:
         if limit_bytes > TABLE_BYTES:
             raise BadBlock("the table would be larger than allowed")
-        self.changes += 1
-        self._limit_bytes = limit_bytes
+        self.limit_bytes = limit_bytes
         self._evict()
 
     def _evict(self) -> None:
         """Evict the oldest fields until the table fits its limit. A field larger than the table empties it."""
-        while self._size_bytes > self._limit_bytes:
-            self._size_bytes -= _entry_bytes(self._entries.pop())
+        while self.size_bytes > self.limit_bytes:
+            self.size_bytes -= _entry_bytes(self._entries.pop())
 
 
 def _entry_bytes(field: Field) -> int:
@@ -143,4 +143,4 @@ def _string(block: bytes, position: int) -> tuple[bytes, int]:
     text = block[position : position + length]
     if len(text) != length:
         raise BadBlock("a header's name or value runs past the end of its block")
-    return decode_huffman(text) if huffman else text, position + length
+    return _decode_huffman(text) if huffman else text, position + length

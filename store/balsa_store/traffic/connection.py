@@ -282,7 +282,8 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         self._service = service
         try:
             user = service.caller or self._certificate_user
-        except RequestError:  # The token is invalid.
+        except RequestError:  # The token is invalid, or this member has yet to apply its login.
+            self._service = None
             user = self._certificate_user
         if user[:_MAX_TEXT] != self.client.user:
             self.client = msgspec.structs.replace(self.client, user=user[:_MAX_TEXT])

@@ -45,11 +45,6 @@ def is_one_message(data: bytes) -> bool:
     return len(data) >= PREFIX_BYTES and _PREFIX.unpack_from(data) == (0, len(data) - PREFIX_BYTES)
 
 
-def wants_leader(head: Head) -> bool:
-    """Tell whether the client would rather fail than wait on a member that has no leader."""
-    return head.headers.get(b"hasleader") == b"true"
-
-
 class CallReset(ConnectionError):
     """The client has given the call up, or its connection is gone."""
 
@@ -117,7 +112,7 @@ class Call:
 
     @property
     def wants_leader(self) -> bool:
-        return wants_leader(self.head)
+        return self.head.wants_leader
 
     @property
     def timeout_s(self) -> float | None:

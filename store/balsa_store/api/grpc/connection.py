@@ -25,15 +25,12 @@ from balsa_store.api.grpc.events import (
     RequestStarted,
     StreamReset,
 )
-from balsa_store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest
+from balsa_store.api.grpc.header_block import EMPTY_TABLE, MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest
 
 MAX_STREAMS = 4096  # calls on one connection, those included whose client has given up
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent
 # Only whole messages are consumed, so the rest of a window must always have room for the largest one.
 _REFILL_BYTES = STREAM_WINDOW_BYTES - PREFIX_BYTES - MAX_MESSAGE_BYTES
-_EMPTY_TABLE = (
-    b"\x20"  # This HPACK instruction sets the size of the table to 0. Responses never use the table.
-)
 _MEASURING_PING = bytes([2, 4, 16, 16, 9, 14, 7, 7])
 """Go's gRPC sends this ping after each answer, to size its window, unless the last one is still unanswered."""
 
@@ -41,6 +38,7 @@ _MEASURING_PING = bytes([2, 4, 16, 16, 9, 14, 7, 7])
 class Connection(Http2Endpoint):
     def __init__(self, max_streams: int = MAX_STREAMS, extra_bytes: int = 0) -> None:
         settings = {
+            f.SETTING_HEADER_TABLE_SIZE: 0,  # see `header_block`
             f.SETTING_MAX_CONCURRENT_STREAMS: max_streams,
             f.SETTING_INITIAL_WINDOW_SIZE: STREAM_WINDOW_BYTES + extra_bytes,
             f.SETTING_MAX_HEADER_LIST_SIZE: MAX_BLOCK_BYTES,
@@ -116,7 +114,7 @@ class Connection(Http2Endpoint):
 
     def _on_settings(self, settings: dict[int, int]) -> None:
         if settings.get(f.SETTING_HEADER_TABLE_SIZE, TABLE_BYTES) < TABLE_BYTES:
-            self.sender.table_update = _EMPTY_TABLE  # A smaller table has to be confirmed (RFC 9113 §4.3.1).
+            self.sender.table_update = EMPTY_TABLE  # A smaller table has to be confirmed (RFC 9113 §4.3.1).
         super()._on_settings(settings)
 
     def _on_ping(self, answer: bytes) -> None:

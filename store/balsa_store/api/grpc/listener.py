@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import cast
 
 from balsa_base.transport import tcp_keepalive
@@ -45,6 +45,7 @@ STREAMS: dict[bytes, Stream] = {
     b"/v3electionpb.Election/Observe": streams.observe,
     b"/grpc.health.v1.Health/Watch": streams.watch_health,
 }
+_CACHED_TOKENS = 256  # A token is still looked up for each check of its caller.
 _AUTHENTICATE = b"/etcdserverpb.Auth/Authenticate"
 SHORT = [b"/etcdserverpb.KV/" + name for name in (b"Put", b"Txn", b"Range", b"DeleteRange")]
 SHORT += [b"/etcdserverpb.Lease/" + name for name in (b"LeaseGrant", b"LeaseRevoke")]
@@ -66,7 +67,9 @@ class GrpcMethods:
         self, service: StoreService, tokens: TokenKeeper, calls: Calls, certificates_name_users: bool = True
     ) -> None:
         self._service = service
-        self._tokens = tokens
+        self._with_token = lru_cache(_CACHED_TOKENS)(
+            lambda header: service.with_token(Token.from_header(tokens, header))
+        )
         self._calls = calls
         self._certificates_name_users = certificates_name_users
         methods: dict[bytes, Method] = {path: partial(self._unary, row) for path, row in UNARY.items()}
@@ -107,18 +110,18 @@ class GrpcMethods:
         """Count a gRPC call in the metrics, and return the store service that acts as the calling user. While
         authentication is on, the token names the user, or else the certificate's common name does, as in etcd.
         """
-        self._calls.count_client(kind, head.headers.get(b"client-api-version", b"unknown"))
+        self._calls.count_client(kind, head.api_version)
         if head.path == _AUTHENTICATE:  # a client whose token has expired still sends it
             return self._service
-        if token := head.headers.get(b"token") or head.headers.get(b"authorization"):
-            return self._service.with_token(Token.from_header(self._tokens, token))
+        if token := head.token:
+            return self._with_token(token)
         return self._service.for_certificate(peer_name) if self._certificates_name_users else self._service
 
 
 class ProtocolSelector(asyncio.Protocol):
     """A placeholder protocol that hands a connection to HTTP/1.1 or gRPC once it is known which it speaks."""
 
-    def __init__(self, server: Server, methods: GrpcMethods) -> None:
+    def __init__(self, server: Server, methods: GrpcMethods | None) -> None:
         self._server = server
         self._methods = methods
 
@@ -129,7 +132,7 @@ class ProtocolSelector(asyncio.Protocol):
 
     def _go_on(self, transport: asyncio.Transport, speaks_http2: bool) -> asyncio.Protocol:
         protocol: asyncio.Protocol = self._server.protocol()
-        if speaks_http2:
+        if speaks_http2 and self._methods is not None:
             protocol = GrpcConnection(
                 self._server, self._methods.by_path, self._methods.short, self._server.peer_name(transport)
             )

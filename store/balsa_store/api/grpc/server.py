@@ -163,8 +163,7 @@ class GrpcConnection(asyncio.Protocol):
         body = event.body
         is_short = (
             head.path in self._short
-            and head.method == b"POST"
-            and head.headers.get(b"content-type") == b"application/grpc"
+            and head.is_plain_grpc
             and is_one_message(body)
             and self._http.sender.queued_bytes <= QUEUE_BYTES
         )

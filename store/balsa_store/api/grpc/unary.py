@@ -9,7 +9,7 @@ from balsa_store.api import long_answers
 from balsa_store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
 from balsa_store.api.grpc import responses as encode
 from balsa_store.api.grpc.auth_rows import response as auth_response
-from balsa_store.api.grpc.call import Answer, Call, MessageError, wants_leader
+from balsa_store.api.grpc.call import Answer, Call, MessageError
 from balsa_store.api.grpc.header_block import Head
 from balsa_store.mvcc import messages as kv
 from balsa_store.protobuf.reader import read
@@ -90,7 +90,7 @@ async def answer_to(
     kind, handler, encoder = row
     request = read_message(kind, message)
     method = _METHOD_NAMES[head.path]
-    if wants_leader(head):
+    if head.wants_leader:
         client.require_leader(method, service, request)
     if kind in _NEED_VOTER and not getattr(request, "serializable", False):
         service.require_voter()
