@@ -153,6 +153,8 @@ class WatchSession(ABC):
             self._has_output.clear()
             if not self._watch.takes_requests:
                 self._wake.set()  # emptying the outbox makes room for them
+            if self._watch.paused:
+                self._admission.confirm_now()
             pieces: list[bytes] = []
             size = 0
             for response in self._observer.outgoing(self._watch.take()):

@@ -201,6 +201,8 @@ class WatchHub:
             for watcher in stream.unconfirmed:
                 self._suspend(watcher)
                 stream.paused.add(watcher)
+            if stream.paused:
+                stream.wake()
 
     def confirm(self, watcher: Watcher, refusal: str | None) -> None:
         """Let an unconfirmed watcher continue where it was paused, or cancel it if there is a refusal."""

@@ -262,6 +262,31 @@ async def test_a_watch_is_checked_by_a_member_that_has_missed_even_the_first_use
     stream.task.cancel()
 
 
+async def test_a_short_watch_of_a_store_without_users_asks_no_other_member(member):
+    member.apply(auth.UserDelete("root"))
+    member.missed = [PutRequest(b"other")]
+    stream = Stream(member.anonymous)
+    for id in range(3):
+        assert await stream.refusal() == ""
+        stream.send(cancel_request=m.WatchCancelRequest(id))
+        assert (await stream._responses.get()).canceled
+    await stream.received()
+    assert member.missed
+    stream.task.cancel()
+
+
+@pytest.mark.parametrize("age_s", [0, 1])
+async def test_a_watch_from_before_the_first_user_outlasts_the_enabling(member, age_s):
+    member.apply(auth.UserDelete("root"))
+    await (stream := Stream(member.anonymous)).refusal()
+    await asyncio.sleep(age_s)
+    member.apply(*ADD_ROOT)
+    await asyncio.sleep(0.01)
+    member.apply(auth.Enable(), PutRequest(b"k", b"as in etcd"))
+    assert values(await stream.received()) == [b"as in etcd"]
+    stream.task.cancel()
+
+
 async def test_a_member_without_a_leader_refuses_to_move_the_leader_at_once(member):
     member.has_quorum = member.has_leader = False
     with pytest.raises(NotLeader):
