@@ -150,10 +150,11 @@ def _refuse_overlap(new: set[bytes], puts: set[bytes], deletes: Sequence[Interva
 
 
 def is_read_only(request: TxnRequest) -> bool:
-    return all(
-        isinstance(step := op.request, RangeRequest) or (isinstance(step, TxnRequest) and is_read_only(step))
-        for op in (*request.success, *request.failure)
-    )
+    for op in request.success + request.failure:
+        step = op.request
+        if type(step) is not RangeRequest and not (type(step) is TxnRequest and is_read_only(step)):
+            return False
+    return True
 
 
 # -- choice ---------------------------------------------------------------------------------------------

@@ -7,8 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import lru_cache
+from itertools import chain, islice
 
-from balsa_base.encodings.protobuf import BYTES, bytes_field, message_field, number_field, text_field, varint
+from balsa_base.encodings.protobuf import (
+    BYTES,
+    bytes_field,
+    delimited,
+    message_field,
+    number_field,
+    text_field,
+    varint,
+)
 from balsa_store.api.long_answers import Answer, in_pieces
 from balsa_store.mvcc.messages import (
     CompactionResponse,
@@ -57,6 +66,8 @@ def records(records: Sequence[Record]) -> bytes:
 
 
 def _repeated(tag: bytes, messages: list[bytes]) -> bytes:
+    if len(messages) == 1:
+        return delimited(tag, messages[0])
     pieces = [tag] * (3 * len(messages))
     pieces[1::3] = map(VARINTS.__getitem__, map(len, messages))
     pieces[2::3] = messages
@@ -76,9 +87,9 @@ KvResponse = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse | C
 def kv(header: bytes, response: KvResponse) -> bytes:
     if isinstance(response, PutResponse):
         return header + (message_field(2, record(response.prev_kv)) if response.prev_kv else b"")
+    if isinstance(response, RangeResponse):  # `match` is slow
+        return range_message(header, records(response.kvs), response)
     match response:
-        case RangeResponse():
-            return range_message(header, records(response.kvs), response)
         case DeleteRangeResponse():
             return header + number_field(2, response.deleted) + previous_records(response.prev_kvs)
         case TxnResponse():
@@ -89,29 +100,41 @@ def kv(header: bytes, response: KvResponse) -> bytes:
 
 def range_message(header: bytes, kvs: bytes, response: RangeResponse) -> bytes:
     """Encode a RangeResponse as protobuf, from its header and its key-values, both encoded already."""
-    return b"".join((header, kvs, number_field(3, response.more), number_field(4, response.count)))
+    count = b" " + VARINTS[response.count] if response.count else b""
+    return b"".join((header, kvs, b"\x18\x01" if response.more else b"", count))
 
 
 OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResponse: 3, TxnResponse: 4}
 
 
 def _txn(header: bytes, response: TxnResponse) -> bytes:
-    parts = []
+    parts = [header, number_field(2, response.succeeded)]
+    ranges = [nested.kvs for nested in response.responses if type(nested) is RangeResponse]
+    encoded = iter(key_values(chain.from_iterable(ranges)))  # One call for all is much faster.
     last = None
     part = b""
     for nested in response.responses:
+        if type(nested) is RangeResponse:
+            kvs = _repeated(b"\x12", [*islice(encoded, len(nested.kvs))])
+            message = range_message(_revision_header(nested.revision), kvs, nested)
+            parts.append(delimited(b"\x1a", delimited(b"\x0a", message)))
+            continue
         if nested != last:  # the responses of plain puts are all equal
             last = nested
             part = message_field(3, message_field(OPERATIONS[type(nested)], kv(inner_header(nested), nested)))
         parts.append(part)
-    return header + number_field(2, response.succeeded) + b"".join(parts)
+    return b"".join(parts)
 
 
 def inner_header(response: KvResponse) -> bytes:
     """Encode the protobuf header of a response inside a transaction: only the revision, or nothing for a
     nested transaction, as in etcd."""
-    inside = b"" if isinstance(response, TxnResponse) else b"\x18" + varint(response.revision)
-    return message_field(1, inside)
+    return message_field(1, b"") if isinstance(response, TxnResponse) else _revision_header(response.revision)
+
+
+@lru_cache(1)
+def _revision_header(revision: int) -> bytes:
+    return message_field(1, b"\x18" + varint(revision))
 
 
 def long_kv(header: bytes, response: Answer) -> Steps[list[bytes]]:
