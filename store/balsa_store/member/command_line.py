@@ -76,7 +76,7 @@ def _in_force(given: list[_Setting], variables: list[_Setting], reading: Reading
         return both
     reading.without_effect |= {setting.label: _REPLACED for setting in both if setting.name != "config-file"}
     try:
-        keys = [_Setting(f"{path}: {key}", *flag) for key, *flag in config_file.settings(Path(path))]
+        keys = [_Setting(*setting) for setting in config_file.settings(Path(path))]
     except (OSError, yaml.YAMLError, ValueError) as error:
         raise ValueError(f"{path}: {' '.join(str(error).split())}") from error
     return [*keys, _Setting("--config-file", "config-file", path)]

@@ -34,6 +34,7 @@ from balsa_store.api.grpc.listener import (
     PlainProtocolSelector,
     ProtocolSelector,
 )
+from balsa_store.api.http import websocket
 from balsa_store.api.http.server import Server
 from balsa_store.api.probes import Probes
 from balsa_store.auth.reserved import ReservedKeys
@@ -156,6 +157,7 @@ class Frontends:
         server.keepalive_min_time_s = args.grpc_keepalive_min_time
         server.certificates_name_users = args.client_cert_auth
         server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
+        server.stream_upgrades[websocket.PROTOCOL] = partial(websocket.WebSocketConnection, server)
         self.servers.append(server)
         methods = GrpcMethods(service, tokens, calls, certificates_name_users=args.client_cert_auth)
         return _Frontend(server, methods if has_grpc else None)

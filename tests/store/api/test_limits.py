@@ -18,7 +18,7 @@ from balsa_store.api.gateway.routes import JsonGateway
 from balsa_store.api.gateway.streams import JsonStreams, Messages
 from balsa_store.api.grpc import watch as grpc_watch
 from balsa_store.api.http.parser import Request as HttpRequest
-from balsa_store.api.http.server import Response, Server, Stream
+from balsa_store.api.http.server import Response, Server, _HttpStream
 from balsa_store.errors import BadRequest, TooManyLeases, TooManyRequests
 from balsa_store.service import lease_calls
 from balsa_store.service.auth import TokenKeeper
@@ -164,8 +164,8 @@ def test_a_json_stream_stops_splitting_messages_at_its_bound() -> None:
 
 
 async def test_the_body_of_a_snapshot_request_is_not_kept(service: StoreService) -> None:
-    stream = Stream(
-        Mock(for_origin=bytes, write=AsyncMock(side_effect=lambda _: stream.body(b"more of the body")))
+    stream = _HttpStream(
+        Mock(for_origin=bytes, write=AsyncMock(side_effect=lambda _: stream.body(b"more of the body"))), True
     )
     request = HttpRequest(b"POST", b"/v3/maintenance/snapshot", {})
     await JsonStreams(service, TokenKeeper(lambda: 0.0)).snapshot(request, stream)

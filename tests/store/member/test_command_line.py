@@ -155,7 +155,7 @@ def test_the_file_replaces_all_flags_and_variables(file_with):
         "peer_key_file": "k",
     }
     assert {name: getattr(args, name) for name in expected} == expected
-    assert list(reading.without_effect) == ["ETCD_AUTH_TOKEN", "--data-dir", f"{path}: max-wals"]
+    assert list(reading.without_effect) == ["ETCD_AUTH_TOKEN", "--data-dir", "max-wals"]
 
 
 @pytest.mark.parametrize(

@@ -163,6 +163,7 @@ class JsonGateway:
             pass
         except Exception:
             log.exception("a stream failed", path=request.path.decode("latin-1"))
+            stream.is_stopped = False
             stream.lost.set()  # This closes the connection, so that the answer does not look complete.
 
     async def _unary(self, request: HttpRequest, row: Row) -> Response:

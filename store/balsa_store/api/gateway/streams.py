@@ -1,6 +1,7 @@
 """The gateway's streams: watch, keep-alive, observe and snapshot; JSON objects in, lines `{"result": …}` out.
 
-A watch's request messages may come at any time while responses flow.
+A watch's request messages may come at any time while responses flow. When the member stops, a stream that has no
+end of its own gets a last line with code 14, as in etcd.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from balsa_store.api.gateway.routes import StreamHandler, error_line
 from balsa_store.api.http.parser import Request as HttpRequest
 from balsa_store.api.http.server import Stream
 from balsa_store.client import channel_frames as frames
-from balsa_store.errors import BadRequest, TooManyRequests
+from balsa_store.errors import BadRequest, ServerStopped, TooManyRequests
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import Event
 from balsa_store.mvcc.slices import Steps
@@ -128,6 +129,7 @@ class JsonStreams:
                 async for results in answers:
                     request.client.renewed(service, results)
                     await stream.write(b"".join(map(self._renewal, results)))
+            _raise_if_stopped(stream)
         except RequestError as error:
             request.client.note_request("LeaseKeepAlive", service, None, error)
             await stream.write(error_line(error))
@@ -155,6 +157,10 @@ class JsonStreams:
         except RequestError as error:
             request.client.note_request("Observe", service, message, error)
             await stream.write(error_line(error))
+        except asyncio.CancelledError:
+            if stream.is_stopped:
+                await stream.write(error_line(ServerStopped()))
+            raise
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
         stream.attach(lambda _: None, lambda: None)  # Otherwise the stream would keep the request's body.
@@ -168,6 +174,11 @@ class JsonStreams:
         header = encode.encode_header(self._service.header())
         blob = b2a_base64(data, newline=False)
         return b'{"result":{"header":%b,"remaining_bytes":"%d","blob":"%b"}}\n' % (header, remaining, blob)
+
+
+def _raise_if_stopped(stream: Stream) -> None:
+    if stream.is_stopped:
+        raise ServerStopped
 
 
 def _cancel(task: asyncio.Task[object]) -> None:
@@ -207,6 +218,7 @@ class JsonWatch(WatchSession):
         return error_line(error)
 
     def ended(self) -> bool:
+        _raise_if_stopped(self._stream)
         return self._stream.lost.is_set()
 
     def take(self) -> m.WatchRequest | None:

@@ -13,6 +13,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -30,6 +32,8 @@ REQUEST_TIMEOUT_S = 30.0  # from the first byte of a request to its last
 _LATE_BODY_S = 2.0  # A stream that has been answered waits this long for the rest of its request.
 _WRITE_BYTES = 1024 * 1024  # this much is encrypted before other connections are served
 _PIPELINED_BYTES = 64 * 1024  # reading pauses while more than this waits behind the current request
+# No DNS rebinding can give a page one of these hosts.
+_FIXED_HOST = re.compile(rb"(localhost|[\d.]+|\[[\da-f:.]+\]):\d+")
 _CORS_HEADERS = (
     b"Access-Control-Allow-Origin: %b\r\nVary: Origin\r\nAccess-Control-Allow-Methods: GET, POST, OPTIONS\r\n"
     b"Access-Control-Allow-Headers: accept, authorization, content-type\r\n\r\n"
@@ -91,6 +95,7 @@ class Server:
     max_connections: int
     connections: set[ServedConnection] = field(default_factory=set)
     upgrades: dict[bytes, Callable[[], asyncio.Protocol]] = field(default_factory=dict)  # by Upgrade header
+    stream_upgrades: dict[bytes, Callable[[Request], asyncio.Protocol]] = field(default_factory=dict)
     refused: int = 0
     received_bytes: int = 0
     sent_bytes: int = 0
@@ -104,6 +109,12 @@ class Server:
     def peer_name(self, transport: asyncio.BaseTransport) -> str:
         """Return the user whom the client's certificate names, or "". TLS has verified the certificate."""
         return common_name(transport) if self.certificates_name_users else ""
+
+    def allows_origin(self, origin: bytes, host: bytes) -> bool:
+        """Tell whether a web page may call this server. WebSocket libraries name the server itself as their
+        origin, which no page can have, because the server has no pages."""
+        is_own = origin.partition(b"://")[2] == host and _FIXED_HOST.fullmatch(host) is not None
+        return is_own or not self.origins.isdisjoint((origin, b"*"))
 
     def remove(self, connection: ServedConnection) -> None:
         self.connections.discard(connection)
@@ -140,7 +151,7 @@ class HttpConnection(asyncio.Protocol):
         self._parser = RequestParser(server.application.streams, server.extra_request_bytes)
         self._transport: asyncio.Transport | None = None
         self._task: asyncio.Task[None] | None = None
-        self._stream: Stream | None = None
+        self._stream: _HttpStream | None = None
         self._path = b""  # of the request that `_task` serves
         self._peer_name = ""
         self._origin: bytes | None = None  # of the web page that has sent the current request
@@ -216,14 +227,15 @@ class HttpConnection(asyncio.Protocol):
             event.client = self._client
             self._origin = event.headers.get(b"origin")
             # A browser sends a page's POST of plain text without asking first, so the server has to refuse it.
-            if self._origin is not None and self._server.origins.isdisjoint((self._origin, b"*")):
+            if self._origin is not None and not self._server.allows_origin(
+                self._origin, event.headers.get(b"host", b"")
+            ):
                 raise BadMessage(403, "this origin is not allowed; --cors names those that are")
         match event:
             case Request() if self._origin is not None and event.method == b"OPTIONS":
                 self._answer_preflight()
             case Request() if event.path in self._server.application.streams:
-                self._stream = Stream(self, is_chunked=not event.is_http_10)
-                self._task = self._loop.create_task(self._run_stream(event, self._stream))
+                self._begin_stream(event)
             case Request() if event.headers.get(b"upgrade") in self._server.upgrades:
                 self._upgrade(event.headers[b"upgrade"])
             case Request():
@@ -235,6 +247,14 @@ class HttpConnection(asyncio.Protocol):
                 self._stream.end()
             case _:
                 raise BadMessage(400, "a body without a request")
+
+    def _begin_stream(self, request: Request) -> None:
+        upgrade = self._server.stream_upgrades.get(request.headers.get(b"upgrade", b"").lower())
+        if upgrade is not None and request.method == b"GET":
+            self._hand_over(upgrade(request))
+        else:
+            self._stream = _HttpStream(self, is_chunked=not request.is_http_10)
+            self._task = self._loop.create_task(self._run_stream(request, self._stream))
 
     def _answer_preflight(self) -> None:
         assert self._transport is not None
@@ -249,13 +269,16 @@ class HttpConnection(asyncio.Protocol):
         return response_head.removesuffix(b"\r\n") + _CORS_HEADERS % self._origin
 
     def _upgrade(self, name: bytes) -> None:
+        assert self._transport is not None
+        self._transport.write(
+            b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %b\r\n\r\n" % name
+        )
+        self._hand_over(self._server.upgrades[name]())
+
+    def _hand_over(self, protocol: asyncio.Protocol) -> None:
         transport = self._transport
         self._transport = None
         assert transport is not None
-        transport.write(
-            b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %b\r\n\r\n" % name
-        )
-        protocol = self._server.upgrades[name]()
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
         self._server.remove(self)
@@ -285,7 +308,7 @@ class HttpConnection(asyncio.Protocol):
             await self._can_write.wait()
         self._next()
 
-    async def _run_stream(self, request: Request, stream: Stream) -> None:
+    async def _run_stream(self, request: Request, stream: _HttpStream) -> None:
         try:
             await self._server.application.handle_stream(request, stream)
         finally:
@@ -354,7 +377,7 @@ class HttpConnection(asyncio.Protocol):
 
     def close_when_idle(self) -> None:
         if self._stream is not None:
-            self._stream.on_lost()
+            self._stream.stop()
         elif self._task is None and self._transport is not None:
             self._transport.close()
 
@@ -363,20 +386,20 @@ class HttpConnection(asyncio.Protocol):
             self._transport.abort()
 
 
-class Stream:
+class Stream(ABC):
     """A request whose body is read and whose answer is written piece by piece, both ways at once."""
 
-    def __init__(self, connection: HttpConnection, is_chunked: bool = True) -> None:
-        self._connection = connection
-        self._is_chunked = is_chunked
-        self._started = self._is_refused = False
+    def __init__(self) -> None:
         self._early: list[bytes] = []  # pieces that came before the handler attached itself
         self._on_body: Callable[[bytes], None] = self._early.append
         self._on_end: Callable[[], None] = lambda: None
         self.ended = False
         self.content_type = "application/json"
         self.on_lost_callback: Callable[[], None] = lambda: None
-        self.lost = asyncio.Event()
+        self.lost = asyncio.Event()  # The handler has to end.
+        self.is_stopped = (
+            False  # It has to end because the server stops, and the client can still be told so.
+        )
 
     def attach(self, on_body: Callable[[bytes], None], on_end: Callable[[], None]) -> None:
         """Set the callbacks that receive the request's body, and give them what has arrived already."""
@@ -399,10 +422,28 @@ class Stream:
         self.lost.set()
         self.on_lost_callback()
 
+    def stop(self) -> None:
+        self.is_stopped = not self.lost.is_set()
+        self.on_lost()
+
+    @abstractmethod
     async def write(self, data: bytes) -> None:
-        """Send one chunk of a streamed HTTP response, and wait while the client is slow. Raises
-        ConnectionResetError when the client has gone.
-        """
+        """Send a part of the response, and wait while the client is slow. Raises ConnectionResetError when the
+        client has gone."""
+
+    @abstractmethod
+    async def refuse(self, response: Response) -> None:
+        """Send an error instead of starting the stream, and end the request."""
+
+
+class _HttpStream(Stream):
+    def __init__(self, connection: HttpConnection, is_chunked: bool) -> None:
+        super().__init__()
+        self._connection = connection
+        self._is_chunked = is_chunked
+        self._started = self._is_refused = False
+
+    async def write(self, data: bytes) -> None:
         piece = chunk(data) if self._is_chunked else data
         if not self._started:
             self._started = True
@@ -410,14 +451,13 @@ class Stream:
         await self._connection.write(piece)
 
     async def refuse(self, response: Response) -> None:
-        """Send an ordinary HTTP error response instead of starting the stream, and end the request."""
         self._started = self._is_refused = True
         start = head(response.status, response.content_type, len(response.body), False)
         await self._connection.write(self._connection.for_origin(start) + response.body)
         self.lost.set()
 
     async def finish(self) -> None:
-        if not self.lost.is_set():
+        if not self.lost.is_set() or (self.is_stopped and not self._is_refused):
             start = b"" if self._started else self._head()
             with contextlib.suppress(ConnectionResetError):
                 await self._connection.write(start + LAST_CHUNK if self._is_chunked else start)
