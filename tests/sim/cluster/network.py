@@ -11,6 +11,7 @@ import contextvars
 import errno
 import math
 import random
+import socket
 from asyncio import sslproto
 from collections import defaultdict, deque
 from collections.abc import Callable
@@ -25,6 +26,8 @@ _HOST = "127.0.0.1"
 
 class Socket:
     """Stands for a bound socket."""
+
+    family = socket.AF_INET
 
     def __init__(self, port: int = 0) -> None:
         self.port = port

@@ -116,7 +116,7 @@ def adapt(make_member: Callable[..., engine.RaftNode]) -> None:
     apiserver._sockets = lambda settings: [Socket(SHARED_PORT), Socket(settings.secure_port)]
     feed.BACKLOG_REVISIONS = _BACKLOG_REVISIONS
     backoff.FIRST_S, backoff.LIMIT_S = _JOB_BACKOFF_S
-    store._bind = lambda address: Socket(address.port)
+    store.urls.bind = lambda address: Socket(address.port)
     store.RaftNode = make_member
     engine.lock_directory = lambda _: os.open(os.devnull, os.O_RDONLY)
     snapshot.SnapshotStore.free_bytes = lambda _: _FREE_BYTES
@@ -157,5 +157,6 @@ def member_flags(name: str, members: list[str]) -> list[str]:
         "--initial-cluster=" + ",".join(f"{each}={peer_url_of(each)}" for each in members),
         f"--listen-client-urls={url_of(name)}",
         f"--listen-peer-urls={peer_url_of(name)}",
+        "--client-cert-auth",
         *(f"--{side}{each}" for side in ("", "peer-") for each in files),
     ]
