@@ -132,6 +132,7 @@ GROUPS = {
         Command(
             "store",
             "use the store's keys, leases, locks and members, as with etcdctl",
+            "commands.store.grammar:arguments",
             needs_present=True,
         ),
         Command("image", "build, pull, load and remove container images, or replace one with a command"),

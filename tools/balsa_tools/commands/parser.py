@@ -32,6 +32,8 @@ _WITHOUT_WARNING = {
 _BY_NAME = {each.name: each for each in commands.COMMANDS}
 # These commands report failed requests as their result, and not as an error.
 _JUDGING_REQUESTS = ("bench", "chaos")
+_KEY_COMMANDS = _BY_NAME["store"]._replace(add_arguments="commands.store.key_grammar:arguments")
+_KEY_ACTIONS = ("put", "get", "del")  # Every version of the store serves them alike.
 
 
 def run(words: list[str]) -> int:
@@ -112,7 +114,9 @@ def _find_cluster(args: argparse.Namespace) -> None:
     _follow_link(args)
     implied.announce(args)
     _hide_from_git(args.command_name)
-    if not getattr(args, "endpoints", None):
+    if not (
+        getattr(args, "endpoints", None) or _is_key_command([args.command_name, getattr(args, "action", "")])
+    ):
         _warn_of_other_code(args.command_name)
 
 
@@ -262,12 +266,16 @@ def _parsers(
             allow_abbrev=False,
         )
         if command.name == meant:
-            command.arguments(sub)
+            (_KEY_COMMANDS if _is_key_command(words) else command).arguments(sub)
             for each in _with_actions(sub) if meant not in selection.ABOUT_ALL else ():
                 _add_name(each)
         sub.set_defaults(run=command.run, command_name=command.name)
         by_name[command.name] = sub
     return parser, by_name
+
+
+def _is_key_command(words: list[str]) -> bool:
+    return len(words) > 1 and words[0] == "store" and words[1] in _KEY_ACTIONS
 
 
 def _command_overview() -> str:

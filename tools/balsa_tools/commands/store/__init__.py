@@ -1,6 +1,6 @@
 """etcdctl's everyday commands, as `balsa store put` and its siblings, and those that show the store's clients.
 
-arguments   grammar, command_line, go_strings, connection, guard
+arguments   grammar, key_grammar, command_line, go_strings, connection, guard
 keys        keys, transactions, leases, locks with process_tree
 members     members, endpoints
 clients     clients, record
@@ -17,18 +17,15 @@ import sys
 from argparse import Namespace
 from contextlib import suppress
 
-from balsa_launcher import health
 from balsa_launcher.cluster_spec import ETCD_PREFIX
 from balsa_launcher.errors import ClusterError
-from balsa_launcher.health import absences
 from balsa_launcher.home import Home
 from balsa_store import alarms, own_client
 from balsa_store.client import NoSpace, OutcomeUnknown, StoreClient, StoreError, Unavailable
 from balsa_store.client.errors import PermissionDenied
 from balsa_tools.commands.hints import say
-from balsa_tools.commands.store import connection, members
+from balsa_tools.commands.store import connection
 from balsa_tools.commands.store.connection import Target
-from balsa_tools.commands.store.grammar import arguments as arguments
 from balsa_tools.commands.store.guard import Guard
 
 _WAITING_ACTIONS = ("watch", "lock", "elect")  # These continue through an outage.
@@ -118,6 +115,8 @@ async def _warn_of_outages(store: StoreClient, home: Home) -> None:
 
 
 async def _urls_of(store: StoreClient, target: Target, member: str) -> list[str]:
+    from balsa_tools.commands.store import members
+
     if member in target.members:
         return [target.members[member]]
     if target.members and member.strip(string.hexdigits):
@@ -139,6 +138,9 @@ async def _kubernetes_prefix(store: StoreClient, target: Target) -> str:
 
 def _cause(home: Home, member: str) -> str:
     """Say which absent processes explain that the store, or the one member that was asked, has not answered."""
+    from balsa_launcher import health  # A command that succeeds does not wait for these imports.
+    from balsa_launcher.health import absences
+
     with suppress(ClusterError):
         asked = [each for each in absences.find(health.processes(home)) if each.name == member]
         return health.trouble(home, api=False) or absences.describe(asked)

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from balsa_certs.errors import CertsError
-from balsa_launcher import health
 from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.errors import NO_OWN_STORE, ClusterError, NotRunning
 from balsa_launcher.home import Home
@@ -86,6 +85,8 @@ def find(args: Namespace) -> Target:
 
 def _check_cluster(home: Home, spec: ClusterSpec, member: str) -> None:
     if not spec.etcd_servers and not home.is_running():
+        from balsa_launcher import health  # A command that succeeds does not wait for this import.
+
         health.require(home, api=False)
     if member and spec.etcd_servers:
         raise ClusterError(f"--member: {NO_OWN_STORE}")

@@ -1,44 +1,59 @@
-"""The arguments of `balsa store put` and its siblings. Keys and values keep their bytes."""
+"""The arguments of all commands of `balsa store`. Those of `put`, `get` and `del` come from `key_grammar`."""
 
 from __future__ import annotations
 
 import os
-import re
-import sys
-from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
+from argparse import ArgumentParser, _SubParsersAction
 from collections.abc import Awaitable, Callable
 from functools import partial
 
 from balsa_base.program.flags import parse_duration
-from balsa_launcher.store_access import REQUEST_TIMEOUT_S
-from balsa_store.client import etcdctl_flags
 from balsa_tools.commands import STORE_PROGRAMS
-from balsa_tools.commands.hints import say
-from balsa_tools.commands.store import clients, endpoints, keys, leases, locks, members, record, transactions
+from balsa_tools.commands.store import (
+    clients,
+    endpoints,
+    key_grammar,
+    keys,
+    leases,
+    locks,
+    members,
+    record,
+    transactions,
+)
+from balsa_tools.commands.store.key_grammar import (
+    add_action,
+    add_connection,
+    add_delete,
+    add_get,
+    add_put,
+    add_range,
+    decimal,
+    lease_id,
+    number,
+)
 
-_INT64_END = 2**63
-_MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
 _ELECTION_TTL_S = 60
 
 
 def arguments(parser: ArgumentParser) -> None:
-    actions = parser.add_subparsers(dest="action", required=True, metavar="COMMAND", title="commands")
-    _put(_action(actions, "put", "write a key", keys.put, changes=True))
-    _get(_action(actions, "get", "read a key or a range of keys", keys.get))
-    _delete(_action(actions, "del", "delete a key or a range of keys", keys.delete, changes=True))
-    _watch(_action(actions, "watch", "print changes to keys, continuing through failovers", keys.watch))
+    actions = key_grammar.arguments(parser)
+    _watch(add_action(actions, "watch", "print changes to keys, continuing through failovers", keys.watch))
     _txn(
-        _action(actions, "txn", "run a transaction read from standard input", transactions.run, changes=True)
+        add_action(
+            actions, "txn", "run a transaction read from standard input", transactions.run, changes=True
+        )
     )
     _lease(_group(actions, "lease", "grant, renew and revoke leases"))
     _lock(
-        _action(
+        add_action(
             actions, "lock", "hold a lock until Ctrl-C, or while a command runs", locks.lock, changes=True
         )
     )
-    _elect(_action(actions, "elect", "take part in an election, or observe it", locks.elect, changes=True))
+    _elect(add_action(actions, "elect", "take part in an election, or observe it", locks.elect, changes=True))
     _compact(
-        _action(actions, "compact", "discard the history before a revision", keys.compact, alias="compaction")
+        add_action(
+            actions, "compact", "discard the history before a revision", keys.compact, alias="compaction"
+        )
     )
     _clients(_question(actions, "clients", "list the connected clients, busiest first", clients.clients))
     _with_balsa(_question(actions, "watches", "list who watches which keys, and who lags", clients.watches))
@@ -50,7 +65,9 @@ def arguments(parser: ArgumentParser) -> None:
     _member(_group(actions, "member", "list the members"))
     _endpoint(_group(actions, "endpoint", "show the status or the health of each endpoint"))
     _alarm(_group(actions, "alarm", "list or disarm alarms"))
-    move = _action(actions, "move-leader", "transfer the leadership to another member", members.move_leader)
+    move = add_action(
+        actions, "move-leader", "transfer the leadership to another member", members.move_leader
+    )
     move.add_argument("successor", metavar="MEMBER", help="the new leader's name or hexadecimal ID")
     for name, text in STORE_PROGRAMS.items():
         actions.add_parser(name, help=text)
@@ -69,35 +86,6 @@ def _group(
     )
 
 
-def _action(
-    actions: _SubParsersAction[ArgumentParser],
-    name: str,
-    text: str,
-    act: Callable[..., Awaitable[int | None]],
-    changes: bool = False,
-    alias: str = "",
-    has_table: bool = False,
-) -> ArgumentParser:
-    parser = actions.add_parser(
-        name,
-        help=text,
-        description=f"{text[0].upper()}{text[1:]}.",
-        allow_abbrev=False,
-        aliases=[alias] if alias else [],
-    )
-    parser.set_defaults(
-        act=act, force=False, changes=changes, prepare=None, only_looks=False, refuse=parser.error
-    )
-    add = parser.add_argument
-    formats = ("simple", "json", "table") if has_table else ("simple", "json")
-    add("-w", "--write-out", choices=formats, default="simple", help="the output's format")
-    add("--hex", action="store_true", help="print keys and values as hexadecimal escapes")
-    if changes:
-        add("--force", action="store_true", help="allow changes to keys that Kubernetes owns")
-    _connection(parser)
-    return parser
-
-
 def _question(
     actions: _SubParsersAction[ArgumentParser], name: str, text: str, act: Callable[..., Awaitable[None]]
 ) -> ArgumentParser:
@@ -109,94 +97,13 @@ def _question(
     parser.add_argument(
         "-w", "--write-out", choices=("simple", "json"), default="simple", help="the output's format"
     )
-    _connection(parser)
+    add_connection(parser)
     return parser
 
 
-def _connection(parser: ArgumentParser) -> None:
-    group = parser.add_argument_group("connection")
-    add = group.add_argument
-    add("--member", default="", metavar="NAME", help="ask only this member, such as store-2")
-    etcdctl_flags.add(group, REQUEST_TIMEOUT_S)
-
-
-def _put(parser: ArgumentParser) -> None:
-    add = parser.add_argument
-    add("key", type=os.fsencode)
-    add("value", type=os.fsencode, nargs="?", help="default: the standard input")
-    add(
-        "--lease",
-        type=_lease_id,
-        default=0,
-        metavar="ID",
-        help="delete the key when this lease expires or is revoked",
-    )
-    add("--prev-kv", action="store_true", help="print the previous key and value")
-    add("--ignore-value", action="store_true", help="keep the key's value")
-    add("--ignore-lease", action="store_true", help="keep the key's lease")
-    parser.set_defaults(prepare=_read_value)
-
-
-def _read_value(args: Namespace) -> None:
-    if args.value is None and not args.ignore_value:
-        args.value = sys.stdin.buffer.read(_MAX_VALUE_BYTES + 1)
-        if not 0 < len(args.value) <= _MAX_VALUE_BYTES:
-            args.refuse("give a value, as an argument or as 1 byte to 10 MiB on the standard input")
-
-
-def _range(parser: ArgumentParser) -> None:
-    parser.add_argument("key", type=os.fsencode)
-    add = parser.add_mutually_exclusive_group().add_argument
-    add("range_end", type=os.fsencode, nargs="?", help="the first key after the range")
-    add("--prefix", action="store_true", help="all keys that begin with the key")
-    add("--from-key", action="store_true", help="all keys greater than or equal to the key")
-
-
-def _get(parser: ArgumentParser) -> None:
-    _range(parser)
-    add = parser.add_argument
-    add(
-        "--consistency",
-        choices=("l", "s"),
-        default="l",
-        help="l for linearizable, or s for serializable, which may be stale",
-    )
-    add("--rev", type=_number, default=0, metavar="N", help="as of this revision")
-    add("--limit", type=_number, default=0, metavar="N", help="maximum number of keys")
-    add("--order", type=str.upper, choices=("ASCEND", "DESCEND"), help="sort order")
-    add(
-        "--sort-by",
-        type=str.upper,
-        choices=("CREATE", "KEY", "MODIFY", "VALUE", "VERSION"),
-        default="KEY",
-        help="field to sort by",
-    )
-    for field, verb in (("create", "created"), ("mod", "last modified")):
-        for bound, side in (("min", "or later"), ("max", "or earlier")):
-            add(
-                f"--{bound}-{field}-rev",
-                type=_number,
-                default=0,
-                metavar="N",
-                help=f"only keys {verb} at revision N {side}",
-            )
-    only = parser.add_mutually_exclusive_group().add_argument
-    only("--keys-only", action="store_true", help="leave the values out")
-    only("--print-value-only", action="store_true", help="leave the keys out")
-    only("--count-only", action="store_true", help="print only the number of keys")
-
-
-def _delete(parser: ArgumentParser) -> None:
-    _range(parser)
-    parser.add_argument("--prev-kv", action="store_true", help="print the deleted keys")
-    parser.add_argument(
-        "--range", action="store_true", help="ignored; accepted for compatibility with etcdctl"
-    )
-
-
 def _watch(parser: ArgumentParser) -> None:
-    _range(parser)
-    parser.add_argument("--rev", type=_number, default=0, metavar="N", help="begin at this revision")
+    add_range(parser)
+    parser.add_argument("--rev", type=number, default=0, metavar="N", help="begin at this revision")
     parser.add_argument("--prev-kv", action="store_true", help="also print the previous key and value")
     parser.set_defaults(runs_after_dashes=True, command=[])
     parser.epilog = (
@@ -213,23 +120,23 @@ def _txn(parser: ArgumentParser) -> None:
     )
     requests = transactions.RequestParser(add_help=False)
     actions = requests.add_subparsers(dest="action")
-    for name, add_arguments in (("put", _put), ("get", _get), ("del", _delete)):
+    for name, add_arguments in (("put", add_put), ("get", add_get), ("del", add_delete)):
         add_arguments(actions.add_parser(name, add_help=False))
     parser.set_defaults(prepare=partial(transactions.read, requests))
 
 
 def _lease(actions: _SubParsersAction[ArgumentParser]) -> None:
-    _action(actions, "grant", "create a lease", leases.grant).add_argument(
-        "ttl", type=_decimal, help="in seconds"
+    add_action(actions, "grant", "create a lease", leases.grant).add_argument(
+        "ttl", type=decimal, help="in seconds"
     )
-    _action(actions, "list", "list all leases", leases.list_all)
-    revoke = _action(actions, "revoke", "revoke a lease, and delete its keys", leases.revoke, changes=True)
-    left = _action(actions, "timetolive", "print the time that a lease has left", leases.time_to_live)
+    add_action(actions, "list", "list all leases", leases.list_all)
+    revoke = add_action(actions, "revoke", "revoke a lease, and delete its keys", leases.revoke, changes=True)
+    left = add_action(actions, "timetolive", "print the time that a lease has left", leases.time_to_live)
     left.add_argument("--keys", action="store_true", help="print its keys too")
-    renew = _action(actions, "keep-alive", "renew a lease until Ctrl-C", leases.keep_alive)
+    renew = add_action(actions, "keep-alive", "renew a lease until Ctrl-C", leases.keep_alive)
     renew.add_argument("--once", action="store_true", help="renew it once")
     for each in (revoke, left, renew):
-        each.add_argument("id", type=_lease_id, help="in hexadecimal, as grant prints it")
+        each.add_argument("id", type=lease_id, help="in hexadecimal, as grant prints it")
 
 
 def _lock(parser: ArgumentParser) -> None:
@@ -242,7 +149,7 @@ def _lock(parser: ArgumentParser) -> None:
     )
     parser.add_argument(
         "--ttl",
-        type=_number,
+        type=number,
         default=10,
         metavar="SECONDS",
         help="seconds until the lock is released if its holder dies",
@@ -258,7 +165,7 @@ def _elect(parser: ArgumentParser) -> None:
 
 
 def _compact(parser: ArgumentParser) -> None:
-    parser.add_argument("revision", type=_decimal)
+    parser.add_argument("revision", type=decimal)
     parser.add_argument("--physical", action="store_true", help="wait until the space is freed")
 
 
@@ -307,7 +214,7 @@ def _of_the_past(parser: ArgumentParser, what: str) -> None:
     add("--since", metavar="TIME", help=f"only {what} after TIME, such as 5m or 14:05:30")
     add(
         "--limit",
-        type=_number,
+        type=number,
         default=100,
         metavar="N",
         help=f"only the last N {what}; 0 means all (default: 100)",
@@ -316,7 +223,7 @@ def _of_the_past(parser: ArgumentParser, what: str) -> None:
 
 
 def _member(actions: _SubParsersAction[ArgumentParser]) -> None:
-    parser = _action(actions, "list", "list the members", members.list_all, has_table=True)
+    parser = add_action(actions, "list", "list the members", members.list_all, has_table=True)
     parser.add_argument(
         "--consistency",
         choices=("l", "s"),
@@ -327,14 +234,14 @@ def _member(actions: _SubParsersAction[ArgumentParser]) -> None:
 
 def _endpoint(actions: _SubParsersAction[ArgumentParser]) -> None:
     for parser in (
-        _action(
+        add_action(
             actions,
             "status",
             "show the size and the Raft state of each endpoint",
             endpoints.status,
             has_table=True,
         ),
-        _action(
+        add_action(
             actions,
             "health",
             "check that each endpoint has a quorum and no alarm",
@@ -348,24 +255,5 @@ def _endpoint(actions: _SubParsersAction[ArgumentParser]) -> None:
 
 
 def _alarm(actions: _SubParsersAction[ArgumentParser]) -> None:
-    _action(actions, "list", "list the alarms", members.list_alarms)
-    _action(actions, "disarm", "disarm all alarms", members.disarm)
-
-
-def _number(text: str) -> int:
-    number = _decimal(text)
-    if text.startswith("0") and number >= 8:
-        say(f"warning: {text} counts as {number}; etcdctl reads a leading 0 as octal", file=sys.stderr)
-    return number
-
-
-def _decimal(text: str) -> int:
-    if not text.isdecimal() or int(text) >= _INT64_END:
-        raise ArgumentTypeError(f"{text!r} is not a whole number from 0 to 2^63 - 1")
-    return int(text)
-
-
-def _lease_id(text: str) -> int:
-    if not re.fullmatch(r"[0-9a-fA-F]+", text) or int(text, 16) >= _INT64_END:
-        raise ArgumentTypeError(f"{text!r} is not the hexadecimal ID of a lease")
-    return int(text, 16)
+    add_action(actions, "list", "list the alarms", members.list_alarms)
+    add_action(actions, "disarm", "disarm all alarms", members.disarm)
