@@ -27,6 +27,9 @@ STATED = {
         "the wall clock every 30 s": (30, "balsa_launcher.supervisor.loop:HOUSEKEEPING_S"),
     },
     "reference/store.md": {
+        "its value and 40 bytes": (40, "balsa_store.mvcc.sizes:RECORD_OVERHEAD_BYTES"),
+        "A deletion counts 16 bytes": (16, "balsa_store.mvcc.sizes:DELETION_BYTES"),
+        "takes about 256 bytes": (256, "balsa_store.mvcc.sizes:MEMORY_OVERHEAD_BYTES"),
         "Beyond 32 MiB of data": (32 * MIB, "balsa_base.program.scratch:LARGE_STATE_BYTES"),
         "a heartbeat every 100 ms": (0.1, "balsa_store.raft.config:HEARTBEAT_INTERVAL_S"),
         "64 MiB of WAL": (64 * MIB, "balsa_store.raft.config:Limits.snapshot_wal_bytes"),

@@ -16,36 +16,28 @@ restores names them again.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from heapq import merge
-from operator import attrgetter
 from struct import Struct
 
 import orjson
 
-from balsa_base.encodings.protobuf import bytes_field, message_field, number_field, text_field, varint
+from balsa_base.encodings.protobuf import bytes_field, message_field, number_field, text_field
 from balsa_store.auth import messages as auth
-from balsa_store.bbolt.writer import Entry, Source
+from balsa_store.backup.etcd_keys import REVISION, key_leaves
+from balsa_store.bbolt.writer import Entry, Source, leaves
 from balsa_store.lease.table import Lease
-from balsa_store.mvcc.messages import Record
 from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.protobuf import ALARMS
-from balsa_store.protobuf import records as wire
 from balsa_store.raft.interface import RaftStatus
 from balsa_store.state.machine import StoreMachine
 
 PERMISSIONS = ("READ", "WRITE", "READWRITE")  # in the order of their protobuf numbers
-BATCH = 1000  # entries handed on at once
 
-REVISION = Struct(">QcQ")
 NUMBER = Struct(">Q")
 _LEASE_ID = Struct(">q")
-TOMBSTONE = b"t"
-
-_mod_revision = attrgetter("mod_revision")
 
 
 class EtcdView:
-    """A frozen view of the store as etcd's buckets. Each may be iterated as often as needed until `close`."""
+    """A frozen view of the store as etcd's buckets. They can be read until `close`."""
 
     def __init__(self, machine: StoreMachine, status: RaftStatus) -> None:
         self._status = status
@@ -59,31 +51,27 @@ class EtcdView:
             machine.leases.dump(), key=lambda lease: lease.id % 2**64
         )  # the order of their keys
         self._keys = MvccView(machine.store)
-        self._base: list[Record] | None = None
 
     def close(self) -> None:
         self._keys.close()
 
     def buckets(self) -> dict[bytes, Source]:
-        return {
-            b"key": self._key_entries,
-            b"lease": self._lease_entries,
-            b"alarm": lambda: [
-                sorted((number_field(1, m) + number_field(2, ALARMS[a]), b"") for m, a in self._alarms)
+        """Return the leaves of each bucket, which are produced as they are read."""
+        small: dict[bytes, Iterable[Entry]] = {
+            b"lease": ((_LEASE_ID.pack(lease.id), _lease(lease)) for lease in self._leases),
+            b"alarm": sorted((number_field(1, m) + number_field(2, ALARMS[a]), b"") for m, a in self._alarms),
+            b"auth": [
+                (b"authEnabled", bytes((self._auth.enabled,))),
+                (b"authRevision", NUMBER.pack(self._auth.revision)),
             ],
-            b"auth": lambda: [
-                [
-                    (b"authEnabled", bytes((self._auth.enabled,))),
-                    (b"authRevision", NUMBER.pack(self._auth.revision)),
-                ]
-            ],
-            b"authUsers": lambda: [sorted((u.name.encode(), _user(u)) for u in self._auth.users)],
-            b"authRoles": lambda: [sorted((r.name.encode(), _role(r)) for r in self._auth.roles)],
-            b"cluster": list,
-            b"members": lambda: [sorted(_members(self._status))],
-            b"members_removed": list,
-            b"meta": lambda: [sorted(self._meta())],
+            b"authUsers": sorted((user.name.encode(), _user(user)) for user in self._auth.users),
+            b"authRoles": sorted((role.name.encode(), _role(role)) for role in self._auth.roles),
+            b"cluster": [],
+            b"members": sorted(_members(self._status)),
+            b"members_removed": [],
+            b"meta": sorted(self._meta()),
         }
+        return {b"key": key_leaves(self._keys)} | {name: leaves(entries) for name, entries in small.items()}
 
     def _meta(self) -> Iterator[Entry]:
         yield b"consistent_index", NUMBER.pack(self._status.applied_index)
@@ -95,58 +83,6 @@ class EtcdView:
             yield b"scheduledCompactRev", revision
             if self._released:  # otherwise etcd finishes the compaction
                 yield b"finishedCompactRev", revision
-
-    def _lease_entries(self) -> Iterator[list[Entry]]:
-        for at in range(0, len(self._leases), BATCH):
-            yield [(_LEASE_ID.pack(lease.id), _lease(lease)) for lease in self._leases[at : at + BATCH]]
-
-    def _key_entries(self) -> Iterator[list[Entry]]:
-        if self._base is None:
-            self._base = []
-            for piece in self._sorted_base():
-                self._base += piece
-                yield []
-        revision = 0
-        sub = 0
-        batches = (self._base[at : at + BATCH] for at in range(0, len(self._base), BATCH))
-        for records in batches:
-            entries, revision, sub = _entries(records, revision, sub)
-            yield entries
-        for records in self._keys.log():
-            entries, revision, sub = _entries(records, revision, sub)
-            yield entries
-
-    def _sorted_base(self) -> Iterator[list[Record]]:
-        """Yield the records older than the retained history, sorted by revision, in batches to keep steps short."""
-        runs: list[list[Record]] = []
-        for records in self._keys.base():
-            runs.append(sorted(records, key=_mod_revision))
-            yield []
-        piece: list[Record] = []
-        for record in merge(*runs, key=_mod_revision):
-            piece.append(record)
-            if len(piece) == BATCH:
-                yield piece
-                piece = []
-        yield piece
-
-
-def _entries(records: Iterable[Record], revision: int, sub: int) -> tuple[list[Entry], int, int]:
-    """Convert ordered changes to entries of the key bucket, and return them with the last revision and
-    sub-revision.
-
-    `revision` and `sub` come from the previous call, since one revision may span two calls.
-    """
-    entries: list[Entry] = []
-    for record in records:
-        sub = sub + 1 if record.mod_revision == revision else 0
-        revision = record.mod_revision
-        key = REVISION.pack(revision, b"_", sub)
-        if record.version:
-            entries.append((key, wire.record(record)))
-        else:
-            entries.append((key + TOMBSTONE, b"\x0a" + varint(len(record.key)) + record.key))
-    return entries, revision, sub
 
 
 def _lease(lease: Lease) -> bytes:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import Annotated
 
 import msgspec
@@ -10,7 +12,8 @@ import msgspec
 from balsa_base.encodings.protobuf import Malformed
 from balsa_store.auth import messages as auth
 from balsa_store.auth.table import AuthTable
-from balsa_store.backup.etcd_buckets import NUMBER, REVISION, TOMBSTONE
+from balsa_store.backup import etcd_keys
+from balsa_store.backup.etcd_buckets import NUMBER
 from balsa_store.bbolt.reader import Reader
 from balsa_store.lease.table import Lease, LeaseTable
 from balsa_store.mvcc.index import TO_THE_END
@@ -22,15 +25,6 @@ from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.log_commands import AlarmType
 from balsa_store.state.machine import StoreMachine
 from balsa_store.state.machine_snapshot import Alarm
-
-
-class KeyValue(msgspec.Struct):
-    key: bytes = b""
-    create_revision: int = 0
-    mod_revision: int = 0
-    version: int = 0
-    value: bytes = b""
-    lease: int = 0
 
 
 class _Lease(msgspec.Struct):
@@ -55,7 +49,6 @@ class _Alarm(msgspec.Struct):
     alarm: AlarmType = "NONE"
 
 
-declare(KeyValue, "key:1 create_revision:2 mod_revision:3 version:4 value:5 lease:6")
 declare(_Lease, "id:1 ttl_s:2 remaining_s:3")
 declare(_User, "name:1 password:2 roles:3")
 declare(_Role, "name:1 permissions:2")
@@ -65,8 +58,7 @@ declare(_Alarm, "member_id:1 alarm:2")
 
 def restore(reader: Reader) -> StoreMachine:
     """Build the state machine from an etcd snapshot. Raises Damaged, BadFile."""
-    if b"key" not in reader.buckets:
-        raise Damaged("the file does not contain keys, so it is not a snapshot of an etcd")
+    _require_keys(reader)
     try:
         machine = StoreMachine(LeaseKeeper(lambda: 0.0))
         machine.leases = LeaseTable.load(_leases(reader))
@@ -108,14 +100,30 @@ def bump_revision(machine: StoreMachine, by: int) -> None:
     )
 
 
-def _keys(reader: Reader, machine: StoreMachine) -> None:
+def last_revision(reader: Reader) -> int:
+    """Return the revision of an etcd snapshot without loading its keys. Raises Damaged, BadFile."""
+    _require_keys(reader)
+    last = deque(reader.entries(b"key"), maxlen=1)
+    return max(etcd_keys.parse_revision(last[0][0])[0] if last else FIRST_REVISION, _compact_revision(reader))
+
+
+def _require_keys(reader: Reader) -> None:
+    if b"key" not in reader.buckets:
+        raise Damaged("the file does not contain keys, so it is not a snapshot of an etcd")
+
+
+def _compact_revision(reader: Reader) -> int:
     compacted = dict(reader.entries(b"meta")).get(b"scheduledCompactRev", b"")
-    compact_revision = _revision(compacted)[0] if compacted else 0
+    return etcd_keys.parse_revision(compacted)[0] if compacted else 0
+
+
+def _keys(reader: Reader, machine: StoreMachine) -> None:
+    compact_revision = _compact_revision(reader)
     base: dict[bytes, Record] = {}
     log: list[Record] = []
-    last_revision = FIRST_REVISION
-    for record in _records(reader):
-        last_revision = record.mod_revision
+    newest = FIRST_REVISION
+    for record in etcd_keys.records(reader.entries(b"key")):
+        newest = record.mod_revision
         if not record.key:
             continue  # the revision was raised, by `etcdutl snapshot restore --bump-revision`
         if record.mod_revision >= compact_revision:
@@ -124,43 +132,13 @@ def _keys(reader: Reader, machine: StoreMachine) -> None:
             base[record.key] = record
         else:
             base.pop(record.key, None)
-    store = rebuild(
-        max(last_revision, compact_revision), compact_revision, base.values(), log, machine.leases
-    )
-    for key in store.index.live_keys(b"", TO_THE_END):
-        live = store.index.current(key)
-        if live is None or not live.lease:
-            continue
-        if machine.leases.exists(live.lease):
-            machine.leases.attach(live.lease, key)
+    store = rebuild(max(newest, compact_revision), compact_revision, base.values(), log, machine.leases)
+    for record in chain(base.values(), log):
+        if record.lease and machine.leases.exists(record.lease):
+            live = store.index.current(record.key)
+            if live is not None and live.mod_revision == record.mod_revision:
+                machine.leases.attach(record.lease, record.key)
     machine.store = store
-
-
-def _records(reader: Reader) -> Iterator[Record]:
-    before = 0
-    for name, value in reader.entries(b"key"):
-        revision, deleted = _revision(name)
-        if revision < before:
-            raise Damaged(f"revision {revision} comes after {before}")
-        before = revision
-        kv = read(KeyValue, value)
-        if deleted or not value:
-            yield Record(kv.key, b"", 0, revision, 0)
-            continue
-        is_possible = 0 < kv.create_revision <= revision and kv.version >= 1
-        if kv.mod_revision != revision or not is_possible:
-            raise Damaged(f"the key at revision {revision} contradicts itself")
-        yield Record(kv.key, kv.value, kv.create_revision, revision, kv.version, kv.lease)
-
-
-def _revision(name: bytes) -> tuple[int, bool]:
-    """Parse a key of the key bucket into its revision and whether it marks a deletion. Raises Damaged."""
-    is_deletion = len(name) == REVISION.size + 1 and name[-1:] == TOMBSTONE
-    if len(name) == REVISION.size or is_deletion:
-        revision, separator, _ = REVISION.unpack_from(name)
-        if separator == b"_" and revision < 2**63:
-            return revision, is_deletion
-    raise Damaged(f"{name!r} is no revision")
 
 
 def _leases(reader: Reader) -> Iterator[Lease]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import mmap
 import struct
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 
 from balsa_store.bbolt.pages import (
@@ -64,12 +65,8 @@ class Reader:
         Read only one bucket at a time.
         """
         value = self._buckets.get(bucket)
-        if value is None:
-            return
         self._walked = 0
-        for flags, key, entry in self._bucket_entries(value):
-            if not flags & BUCKET:
-                yield key, entry
+        return iter(()) if value is None else chain.from_iterable(self._bucket_leaves(value))
 
     @property
     def data(self) -> mmap.mmap:
@@ -87,16 +84,17 @@ class Reader:
         root = BUCKET_HEAD.unpack_from(value)[0] if len(value) >= BUCKET_HEAD.size else 0
         self._walked = 0
         if root:
-            yield from self._leaf_extents(root, 0)
+            yield from ((first, count) for first, count, _ in self._leaf_extents(root, 0))
 
-    def _leaf_extents(self, page: int, depth: int) -> Iterator[tuple[int, int]]:
+    def _leaf_extents(self, page: int, depth: int) -> Iterator[tuple[int, int, int]]:
+        """Yield for each leaf below a page the offset of its first element, their number, and the leaf's end."""
         self._count_page(depth)
         start, end = self._extent(page)
         _, flags, count, _ = PAGE.unpack_from(self._data, start)
         if flags & LEAF:
             if start + PAGE.size + count * LEAF_ELEMENT.size > end:
                 raise BadFile("a page has more entries than room")
-            yield start + PAGE.size, count
+            yield start + PAGE.size, count, end
         elif flags & BRANCH:
             for child in _child_pages(self._data[start:end]):
                 yield from self._leaf_extents(child, depth + 1)
@@ -121,31 +119,18 @@ class Reader:
         return max(metas, key=lambda meta: meta.txid)
 
     def _root_buckets(self) -> Iterator[tuple[bytes, bytes]]:
-        for flags, key, value in self._walk_entries(self._meta.root, 0):
-            if flags & BUCKET:
-                yield key, value
+        for first, _, end in self._leaf_extents(self._meta.root, 0):
+            yield from _leaf_entries(self._data[first - PAGE.size : end], BUCKET)
 
-    def _bucket_entries(self, value: bytes) -> Iterator[tuple[int, bytes, bytes]]:
+    def _bucket_leaves(self, value: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
         if len(value) < BUCKET_HEAD.size:
             raise BadFile("a bucket's head is cut off")
         root, _ = BUCKET_HEAD.unpack_from(value)
         if root:
-            yield from self._walk_entries(root, 0)
+            for first, _, end in self._leaf_extents(root, 0):
+                yield _leaf_entries(self._data[first - PAGE.size : end])
         else:
-            yield from _leaf_entries(value[BUCKET_HEAD.size :])
-
-    def _walk_entries(self, page: int, depth: int) -> Iterator[tuple[int, bytes, bytes]]:
-        self._count_page(depth)
-        start, end = self._extent(page)
-        data = self._data[start:end]
-        flags = PAGE.unpack_from(data)[1]
-        if flags & LEAF:
-            yield from _leaf_entries(data)
-        elif flags & BRANCH:
-            for child in _child_pages(data):
-                yield from self._walk_entries(child, depth + 1)
-        else:
-            raise BadFile(f"page {page} is neither branch nor leaf")
+            yield _leaf_entries(value[BUCKET_HEAD.size :])
 
     def _count_page(self, depth: int) -> None:
         self._walked += 1
@@ -167,27 +152,33 @@ class Reader:
         return start, end
 
 
-def _leaf_entries(data: bytes) -> Iterator[tuple[int, bytes, bytes]]:
-    for position, (flags, offset, key_size, value_size) in _elements(data, LEAF_ELEMENT):
+def _leaf_entries(data: bytes, kind: int = 0) -> list[tuple[bytes, bytes]]:
+    """Return the plain entries of a leaf, or its buckets if `kind` is BUCKET."""
+    entries = []
+    position = PAGE.size
+    element_bytes = LEAF_ELEMENT.size
+    size_bytes = len(data)
+    for flags, offset, key_size, value_size in _elements(data, LEAF_ELEMENT):
         start = position + offset
-        end = start + key_size + value_size
-        if end > len(data):
+        middle = start + key_size
+        end = middle + value_size
+        if end > size_bytes:
             raise BadFile("an entry reaches beyond its page")
-        yield flags, data[start : start + key_size], data[start + key_size : end]
+        if flags & BUCKET == kind:
+            entries.append((data[start:middle], data[middle:end]))
+        position += element_bytes
+    return entries
 
 
-def _child_pages(data: bytes) -> Iterator[int]:
-    for _, (_, _, child) in _elements(data, BRANCH_ELEMENT):
-        yield child
+def _child_pages(data: bytes) -> list[int]:
+    return [child for _, _, child in _elements(data, BRANCH_ELEMENT)]
 
 
-def _elements(data: bytes, element: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
-    """Yield the offset and the unpacked fields of each element of a page."""
+def _elements(data: bytes, element: struct.Struct) -> Iterator[tuple[int, ...]]:
+    """Iterate over the unpacked fields of each element of a page."""
     if len(data) < PAGE.size:
         raise BadFile("a page is cut off")
-    count = PAGE.unpack_from(data)[2]
-    if PAGE.size + count * element.size > len(data):
+    end = PAGE.size + PAGE.unpack_from(data)[2] * element.size
+    if end > len(data):
         raise BadFile("a page has more entries than room")
-    for number in range(count):
-        position = PAGE.size + number * element.size
-        yield position, element.unpack_from(data, position)
+    return element.iter_unpack(data[PAGE.size : end])

@@ -6,6 +6,7 @@ query, txn         range reads and transactions; `slices` splits long ones into 
 index, log         the records by key, and the changes by revision
 sorted_map         the order of the index's live keys and their records; `sorted_keys` orders its deleted keys
 turnover           what a part of the log has created and deleted, for counts in the past
+sizes              what a record counts against the quota, and takes in memory
 snapshot           writes and loads the whole state
 content_hash       the hash by which members compare their keys
 compression, cold  save memory by compressing values and moving them to files; `repacking` does so in the background

@@ -20,11 +20,11 @@ from balsa_base.program import scratch
 from balsa_base.program.scratch import ScratchFile, ScratchSpace
 from balsa_store.mvcc.log import Checksum
 from balsa_store.mvcc.messages import CompressedRecord, KeptRecord, Record
+from balsa_store.mvcc.sizes import MEMORY_OVERHEAD_BYTES
 
 SMALL_VALUE_BYTES = 64  # smaller values stay in memory, since the saving does not pay for a system call
 BLOCK_BYTES = 256 * 1024
 _BLOCK_RECORDS = 256  # this keeps a record's number among the small integers that Python shares
-_OVERHEAD_BYTES = 256  # a record counts this much beyond its key and value, as in the store's size
 _READ_COST_BYTES = 4096  # One system call takes about as long as copying this much.
 _SPARE_FILES = 2  # the oldest and the newest file are only partly used
 _MOST_FILES_SHARE = 2  # the files may take this multiple of the store's size
@@ -174,7 +174,7 @@ class ColdValues:
             return record
         if self._room_bytes <= 0:
             self._begin_file(store_bytes)
-        self._room_bytes -= len(record.key) + value_bytes + _OVERHEAD_BYTES
+        self._room_bytes -= len(record.key) + value_bytes + MEMORY_OVERHEAD_BYTES
         block = self._block if isinstance(record, Record) else self._block_for(record.decompress)
         if block is None:
             return record
@@ -225,7 +225,7 @@ class ColdValues:
         sizes = list(map(len, values))
         if self._room_bytes <= 0:
             self._begin_file(store_bytes)
-        self._room_bytes -= sum(sizes) + sum([len(record.key) + _OVERHEAD_BYTES for record in records])
+        self._room_bytes -= sum(sizes) + sum([len(record.key) + MEMORY_OVERHEAD_BYTES for record in records])
         if self._block is None:
             return records
         checksums = checksums or [(0, crc32(value)) for value in values]

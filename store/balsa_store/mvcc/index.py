@@ -20,7 +20,7 @@ from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from sys import hash_info
-from typing import TypeVar
+from typing import TypeVar, cast
 
 import msgspec
 from sortedcontainers import SortedList
@@ -35,6 +35,7 @@ _SHARD_BITS = 6
 _MASK = (1 << _SHARD_BITS) - 1
 _SHIFT = hash_info.width - _SHARD_BITS  # shard by the hash's highest bits, since a dict uses the lowest
 
+_key = attrgetter("key")
 _mod_revision = attrgetter("mod_revision")
 
 
@@ -145,15 +146,16 @@ class KeyIndex:
         Return those records and the last key scanned (None at the end). For the revision with which the log begins,
         these are exactly the records that the log no longer has.
         """
-        records: list[KeptRecord] = []
-        key = None
         first = b"" if after_key is None else after_key + b"\x00"
-        for key in islice(self.known_keys(first, TO_THE_END), limit):
-            entry = self._shard(key)[key]
-            record = entry.records[0] if isinstance(entry, _History) else entry
-            if record.mod_revision < revision:
-                records.append(record)
-        return records, key
+        entries = self._live.first_values(first, None, limit)
+        dead = [self._shard(key)[key] for key in islice(self._dead.irange(first), limit)]
+        oldest = _oldest(entries + dead)
+        if dead:
+            oldest.sort(key=_key)
+            del oldest[limit:]
+        return [record for record in oldest if record.mod_revision < revision], oldest[
+            -1
+        ].key if oldest else None
 
     # -- writing --
 
@@ -193,33 +195,36 @@ class KeyIndex:
             self._live.remove(keys[0], len(keys))
         self._dead.add_sorted(keys)
 
-    def insert_new_keys(self, records: Iterable[KeptRecord]) -> Iterator[KeptRecord]:
-        """Add the records of keys that the index lacks, and yield the others, each to be handled before the
-        next."""
+    def insert_new_keys(self, records: Iterable[KeptRecord]) -> list[KeptRecord]:
+        """Add in bulk the first value of each key that the index lacks, and return the other records in order."""
         shards = self._shards
-        add = self._live.add
+        new = []
+        others = []
         for record in records:
             key = record.key
             if record.version and shards[hash(key) >> _SHIFT & _MASK].setdefault(key, record) is record:
-                add(key, record)
+                new.append(record)
             else:
-                yield record
+                others.append(record)
+        new.sort(key=_key)
+        self._live.add_sorted(list(map(_key, new)), cast("list[_Entry]", new))
+        return others
 
-    def compact(self, key: bytes, revision: int) -> int:
-        """Drop a key's records that no read at or after `revision` can see, and return the bytes freed."""
+    def compact(self, key: bytes, revision: int) -> list[KeptRecord]:
+        """Drop a key's records that no read at or after `revision` can see, and return them."""
         shard = self._shard(key)
         entry = shard.get(key)
         if entry is None:
-            return 0
+            return []
         records = entry.records if isinstance(entry, _History) else [entry]
         position = bisect_right(records, revision, key=_mod_revision)
         if position == 0:
-            return 0
+            return []
         keep_from = position - 1 if records[position - 1].version else position
         dropped = records[:keep_from]
         kept = records[keep_from:]
         if not dropped:
-            return 0
+            return []
         if not kept:
             del shard[key]
             self._dead.remove(key)
@@ -227,7 +232,7 @@ class KeyIndex:
             self._set_entry(key, kept[0])
         else:
             del records[:keep_from]
-        return sum(record_size_bytes(record) for record in dropped)
+        return dropped
 
     def replace(self, record: KeptRecord) -> None:
         """Replace a record by another representation of the same version, unless that is compacted already."""
@@ -244,14 +249,6 @@ class KeyIndex:
         self._live.replace(live_key, entry)
         return entry
 
-    def load(self, records: Iterable[KeptRecord]) -> None:
-        """Add a snapshot's records to the index, each as the oldest version of a key that it lacks."""
-        for record in records:
-            shard = self._shard(record.key)
-            assert record.key not in shard
-            shard[record.key] = record
-            self._live.add(record.key, record)
-
     def drop_some(self, count: int) -> bool:
         """Free up to `count` keys of an index that is no longer in use, and return whether any remain."""
         self._live.remove(b"", min(count, len(self._live)))
@@ -260,14 +257,6 @@ class KeyIndex:
                 shard.popitem()
                 count -= 1
         return any(self._shards)
-
-
-RECORD_OVERHEAD_BYTES = 256  # in index, log and objects, measured with a million keys (CPython 3.11)
-
-
-def record_size_bytes(record: KeptRecord) -> int:
-    """Return the bytes that a record counts against the quota."""
-    return len(record.key) + record.value_bytes + RECORD_OVERHEAD_BYTES
 
 
 def _irange(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterable[bytes]:
@@ -281,6 +270,10 @@ def _irange(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterable[bytes]:
 
 def _bound(end: bytes) -> bytes | None:
     return None if end == TO_THE_END else end
+
+
+def _oldest(entries: list[_Entry]) -> list[KeptRecord]:
+    return [entry.records[0] if type(entry) is _History else entry for entry in entries]  # type: ignore[misc]
 
 
 def _newest(entries: list[_Entry]) -> list[KeptRecord]:

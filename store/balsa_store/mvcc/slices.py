@@ -6,9 +6,10 @@ between, so it holds no iterator of the index across a `yield`. How work is slic
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Sequence
+from bisect import bisect_right
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from heapq import merge
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Any, TypeVar
 
 SLICE_KEYS = 1000  # any kind of work on this many keys takes a few milliseconds
@@ -45,6 +46,16 @@ def mapping(convert: Callable[[Sequence[_T]], list[_R]], items: Sequence[_T]) ->
         yield
         converted += convert(items[start : start + SLICE_KEYS])
     return converted
+
+
+def within(sizes: Sequence[int], overhead: int, limit: int) -> Iterator[slice]:
+    """Split items of these sizes, plus `overhead` each, into runs of at most `limit`, or of one item."""
+    ends = list(accumulate([size + overhead for size in sizes], initial=0))
+    start = 0
+    while start < len(sizes):
+        stop = max(bisect_right(ends, ends[start] + limit) - 1, start + 1)
+        yield slice(start, stop)
+        start = stop
 
 
 def sorting(items: Sequence[_T], key: Callable[[_T], Any], reverse: bool = False) -> Steps[list[_T]]:

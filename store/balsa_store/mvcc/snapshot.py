@@ -16,16 +16,17 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, TypeVar
 
 import msgspec
 
 from balsa_base.program.scratch import ScratchSpace
 from balsa_store.mvcc import slices
-from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES, record_size_bytes
 from balsa_store.mvcc.log import RevisionLog
 from balsa_store.mvcc.messages import KeptRecord, Record
+from balsa_store.mvcc.query import plain
+from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES, payloads_bytes
 from balsa_store.mvcc.store import MvccStore
 from balsa_store.mvcc.txn import Leases
 
@@ -104,15 +105,15 @@ class MvccView:
     def _chunks(self) -> Iterator[Chunk]:
         yield self._header
         count = 0
-        for records in self.base():
+        for records in chain.from_iterable(map(_pieces, self.base())):
             count += len(records)
             yield Base(records)
-        for records in self.log():
+        for records in chain.from_iterable(map(_pieces, self.log())):
             count += len(records)
             yield Log(records)
         yield End(count, self._last_hash)
 
-    def base(self) -> Iterator[list[Record]]:
+    def base(self) -> Iterator[list[KeptRecord]]:
         """Yield lists of the records that are older than the revision log, in key order. Each list comes from a
         bounded number of keys, so that no step takes long, and may be empty.
         """
@@ -121,25 +122,21 @@ class MvccView:
         while more:
             records, after = self._store.index.records_before(self._header.log_start, after, CHUNK_RECORDS)
             more = after is not None
-            yield from _pieces(records)
+            yield records
 
-    def log(self) -> Iterator[list[Record]]:
+    def log(self) -> Iterator[list[KeptRecord]]:
         """Yield lists of the changes in the revision log, oldest first."""
         for position in range(0, self._log_length, CHUNK_RECORDS):
             limit = min(CHUNK_RECORDS, self._log_length - position)
-            yield from _pieces(self._store.log.slice(position, limit))
+            yield self._store.log.slice(position, limit)
 
 
 def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
     """Split records into lists of about `CHUNK_BYTES` at most. A larger record gets a list of its own."""
-    start = size = 0
-    for position, record in enumerate(records):
-        if size and size + record.value_bytes > CHUNK_BYTES:
-            yield [record.plain() for record in records[start:position]]
-            start = position
-            size = 0
-        size += record_size_bytes(record)
-    yield [record.plain() for record in records[start:]]
+    for part in slices.within(payloads_bytes(records), RECORD_OVERHEAD_BYTES, CHUNK_BYTES):
+        yield plain(records[part])
+    if not records:
+        yield []  # The keys that were scanned for nothing are a step of their own.
 
 
 T = TypeVar("T")
@@ -165,13 +162,7 @@ def loading(
     count = 0
     chunk = _decode_next_chunk(iterator)
     while isinstance(chunk, Base):
-        try:
-            store.index.load(store.all_kept(chunk.records))
-        except AssertionError as error:
-            raise Damaged("the snapshot holds a key twice that has one record") from error
-        except struct.error as error:
-            raise Damaged("a record of the snapshot has impossible numbers") from error
-        store.size_bytes += _size_bytes(chunk.records)
+        _load_base(store, chunk.records)
         count += len(chunk.records)
         store.move_some(slices.SLICE_KEYS)
         yield
@@ -195,9 +186,7 @@ def rebuild(
     store = MvccStore(leases)
     store.revision = revision
     store.compact_revision = compact_revision
-    oldest = list(base)
-    store.index.load(oldest)
-    store.size_bytes = sum(map(record_size_bytes, oldest))
+    _load_base(store, list(base))
     changes = iter(log)
     while records := list(islice(changes, CHUNK_RECORDS)):
         _replay(store, records)
@@ -215,6 +204,17 @@ def _decode_next_chunk(chunks: Iterator[bytes]) -> Chunk:
     return chunk
 
 
+def _load_base(store: MvccStore, records: Sequence[Record]) -> None:
+    """Add a snapshot's records to the key index, each as the oldest version of its key."""
+    try:
+        kept = store.all_kept(records)
+    except struct.error as error:
+        raise Damaged("a record of the snapshot has impossible numbers") from error
+    store.count(records)
+    if store.index.insert_new_keys(kept):
+        raise Damaged("the snapshot holds a key twice that has one record")
+
+
 def _replay(store: MvccStore, records: Sequence[Record]) -> None:
     """Add a snapshot's changes to the revision log and the key index, in bulk: this is most of a start's time."""
     newest = store.revision
@@ -226,26 +226,18 @@ def _replay(store: MvccStore, records: Sequence[Record]) -> None:
     except struct.error as error:
         raise Damaged("a change in the snapshot has impossible numbers") from error
     store.log.extend(kept, checksums)
-    store.size_bytes += _size_bytes(records)
+    store.count(records)
     for record in store.index.insert_new_keys(kept):
-        if record.version == 0 and record.key not in store.index:
+        if record.version == 0 and store.index.at(record.key, record.mod_revision - 1) is None:
             # What this record deleted is compacted; only a watch from the compact revision needs the deletion.
             if record.mod_revision > store.compact_revision:
                 raise Damaged(f"the snapshot deletes a key at revision {record.mod_revision} that never was")
-            store.size_bytes -= record_size_bytes(record)
+            store.count([record], -1)
             continue
         try:
             store.index.insert(record)
         except (AssertionError, ValueError) as error:
             raise Damaged(f"the snapshot contradicts itself at revision {record.mod_revision}") from error
-
-
-def _size_bytes(records: Sequence[Record]) -> int:
-    """Return the bytes that these records count against the quota, as `record_size_bytes` does but faster."""
-    return (
-        sum([len(record.key) + len(record.value) for record in records])
-        + len(records) * RECORD_OVERHEAD_BYTES
-    )
 
 
 def _check_end(store: MvccStore, end: Chunk, count: int) -> None:

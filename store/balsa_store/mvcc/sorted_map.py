@@ -8,7 +8,7 @@ A range is given by its first key and its `end`, which is exclusive. An `end` of
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Generic, TypeVar
 
@@ -60,6 +60,30 @@ class SortedMap(Generic[_V]):
         self._size += 1
         if len(keys) >= 2 * self._leaf_keys:
             self._split(leaf)
+
+    def add_sorted(self, keys: list[bytes], values: list[_V]) -> None:
+        """Add sorted keys that the map does not have. Those that become neighbours are inserted together."""
+        start = 0
+        while start < len(keys):
+            leaf = bisect_left(self._bounds, keys[start])
+            known = self._keys[leaf]
+            position = bisect_left(known, keys[start])
+            stop = start + 1
+            if position < len(known):
+                if stop < len(keys) and keys[stop] < known[position]:
+                    stop = bisect_left(keys, known[position], stop)
+            elif leaf < len(self._bounds):
+                stop = bisect_right(keys, self._bounds[leaf], stop)
+            else:
+                stop = len(keys)
+            if stop - start > self._leaf_keys:  # so that one split is enough
+                stop = start + self._leaf_keys
+            known[position:position] = keys[start:stop]
+            self._values[leaf][position:position] = values[start:stop]
+            if len(known) >= 2 * self._leaf_keys:
+                self._split(leaf)
+            start = stop
+        self._size += len(keys)
 
     def replace(self, key: bytes, value: _V) -> None:
         """Replace the value of a key that the map has."""

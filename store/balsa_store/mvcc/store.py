@@ -22,11 +22,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsa_base.program.scratch import ScratchSpace
-from balsa_store.mvcc import repacking, slices
-from balsa_store.mvcc.cold import ColdValues
+from balsa_store.mvcc import repacking, sizes, slices
+from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdValues
 from balsa_store.mvcc.compression import Compression
 from balsa_store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
-from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
+from balsa_store.mvcc.index import KeyIndex
 from balsa_store.mvcc.log import Checksum, RevisionLog
 from balsa_store.mvcc.messages import (
     CompactionRequest,
@@ -45,6 +45,7 @@ from balsa_store.mvcc.messages import (
     TxnResponse,
 )
 from balsa_store.mvcc.query import check_range, plain, read_range, read_revision, reading_range
+from balsa_store.mvcc.sizes import DELETION_BYTES, MEMORY_OVERHEAD_BYTES, RECORD_OVERHEAD_BYTES
 from balsa_store.mvcc.slices import Steps, finished
 from balsa_store.mvcc.txn import (
     MAX_TXN_OPS,
@@ -66,7 +67,8 @@ class MvccStore:
     def __init__(self, leases: Leases, scratch: ScratchSpace | None = None) -> None:
         self.revision = FIRST_REVISION
         self.compact_revision = 0
-        self.size_bytes = 0
+        self.size_bytes = 0  # what counts against the quota
+        self.plain_bytes = 0  # about the memory of the records, if none were compressed or in a file
         self.index = KeyIndex()
         self.log = RevisionLog()
         self.compression = Compression()
@@ -252,11 +254,19 @@ class MvccStore:
 
     # -- memory --
 
+    def count(self, records: Sequence[KeptRecord], sign: int = 1) -> None:
+        """Add the sizes of these records to the store's, or subtract them if `sign` is -1."""
+        size_bytes, plain_bytes = sizes.totals_bytes(records)
+        self.size_bytes += sign * size_bytes
+        self.plain_bytes += sign * plain_bytes
+
     def kept(self, record: Record) -> KeptRecord:
         """Return a record as it is kept in memory: in a large enough store, its value is compressed or in a scratch
         file.
         """
-        return self.cold.kept(self.compression.kept(record, self.size_bytes), self.size_bytes)
+        if len(record.value) < SMALL_VALUE_BYTES:
+            return record
+        return self.cold.kept(self.compression.kept(record, self.plain_bytes), self.plain_bytes)
 
     def all_kept(self, records: Sequence[Record], checksums: Sequence[Checksum] = ()) -> list[KeptRecord]:
         """Return a snapshot chunk's records as this store keeps them: plain, compressed or in a scratch file.
@@ -264,8 +274,10 @@ class MvccStore:
         `checksums` are those of the values, if known. Values that go to a file are not compressed: that would
         more than double the time of a start.
         """
+        if max([len(record.value) for record in records], default=0) < SMALL_VALUE_BYTES:
+            return list(records)
         compressed = self.compression.kept
-        size_bytes = self.size_bytes
+        size_bytes = self.plain_bytes
         held = records if self.cold.has_file else [compressed(record, size_bytes) for record in records]
         return self.cold.all_kept(held, checksums, size_bytes)
 
@@ -286,8 +298,10 @@ class MvccStore:
         if first_kept == 0 and self._released == end:
             return self._repack_some(limit)
         batch = self.log.slice(self._released, min(limit, end - self._released))
+        dropped = []
         for key in {record.key for record in batch}:
-            self.size_bytes -= self.index.compact(key, self.compact_revision)
+            dropped += self.index.compact(key, self.compact_revision)
+        self.count(dropped, -1)
         self._released += len(batch)
         # The log begins with a whole revision, as a snapshot needs it.
         is_done = self._released == end
@@ -302,7 +316,7 @@ class MvccStore:
         return True
 
     def _is_wasteful(self) -> bool:
-        return self.compression.is_wasteful(self.size_bytes) or self.cold.is_wasteful(self.size_bytes)
+        return self.compression.is_wasteful(self.plain_bytes) or self.cold.is_wasteful(self.plain_bytes)
 
     def _repack_some(self, limit: int) -> bool:
         if self._repacking is None:
@@ -321,7 +335,7 @@ class MvccStore:
         return self._moving is not None
 
     def _as_kept_record(self, record: Record | CompressedRecord) -> KeptRecord:
-        return self.cold.kept(record, self.size_bytes)
+        return self.cold.kept(record, self.plain_bytes)
 
     def dismantle(self, limit: int) -> bool:
         """Free about `limit` records of a store that is no longer in use, and return whether any remain."""
@@ -441,7 +455,7 @@ class MvccStore:
         deletions = [Record(key, b"", 0, revision, 0) for key in keys]
         self.index.insert_deletions(deletions)
         self.log.extend(deletions, self.log.checksums(deletions))
-        self.size_bytes += sum(map(len, keys)) + len(keys) * RECORD_OVERHEAD_BYTES
+        self.count(deletions)
         self._events += map(Event, deletions, previous)
         return previous
 
@@ -462,5 +476,7 @@ class MvccStore:
         kept = self.kept(record)
         self.index.insert(kept)
         self.log.append(record, kept)
-        self.size_bytes += len(record.key) + len(record.value) + RECORD_OVERHEAD_BYTES  # `record_size_bytes`
+        payload_bytes = len(record.key) + len(record.value)  # This is `count`, which is slow for one record.
+        self.size_bytes += payload_bytes + RECORD_OVERHEAD_BYTES if record.version else DELETION_BYTES
+        self.plain_bytes += payload_bytes + MEMORY_OVERHEAD_BYTES
         self._events.append(Event(record, before))

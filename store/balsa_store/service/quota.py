@@ -9,8 +9,8 @@ from typing import Any, NoReturn
 from balsa_base.program.ticks import POLL_S, tick
 from balsa_store import data_version
 from balsa_store.mvcc.errors import NoSpace, RequestError
-from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES
 from balsa_store.mvcc.messages import PutRequest, RequestOp, TxnRequest
+from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES
 from balsa_store.service import capabilities
 from balsa_store.service.proposer import Check, Proposer
 from balsa_store.state import log_commands as c

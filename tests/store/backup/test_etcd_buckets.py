@@ -9,7 +9,8 @@ from aetcd.rpc import auth_pb2, kv_pb2
 from aetcd.rpc import rpc_pb2 as pb
 
 from balsa_store.auth import messages as auth
-from balsa_store.backup import etcd_buckets, etcd_restore
+from balsa_store.backup import etcd_buckets, etcd_keys, etcd_restore
+from balsa_store.bbolt.writer import Source
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.raft.interface import Member, RaftStatus, Role
@@ -58,9 +59,20 @@ def record(key: bytes, value: bytes, created: int, modified: int, version: int =
     return kv_pb2.KeyValue(key=key, value=value, **fields, **more).SerializeToString()
 
 
+def entries_of(source: Source) -> list[tuple[bytes, bytes]]:
+    """Read a bucket's leaves, each of which must be what it has announced."""
+    entries = []
+    for leaf in filter(None, source):
+        keys, values = leaf.entries()
+        assert keys[0] == leaf.first_key
+        assert sum(map(len, (*keys, *values))) + 16 * len(keys) <= leaf.most_bytes
+        entries += zip(keys, values, strict=True)
+    return entries
+
+
 def buckets_of(machine: StoreMachine) -> dict[bytes, dict[bytes, bytes]]:
     view = etcd_buckets.EtcdView(machine, STATUS)
-    found = {name: [each for batch in source() for each in batch] for name, source in view.buckets().items()}
+    found = {name: entries_of(source) for name, source in view.buckets().items()}
     view.close()
     assert all(
         entries == sorted(entries) and len(dict(entries)) == len(entries) for entries in found.values()
@@ -68,9 +80,9 @@ def buckets_of(machine: StoreMachine) -> dict[bytes, dict[bytes, bytes]]:
     return {name: dict(entries) for name, entries in found.items()}
 
 
-@pytest.fixture(params=[1, 2, 1000], ids="batches of {}".format)
+@pytest.fixture(params=[1, 170, 32768], ids="leaves of {} bytes".format)
 def machine(request, monkeypatch) -> StoreMachine:
-    monkeypatch.setattr(etcd_buckets, "BATCH", request.param)
+    monkeypatch.setattr(etcd_keys, "NODE_BYTES", request.param)
     machine = StoreMachine(LeaseKeeper(lambda: 0.0))
     results = machine.apply(1, [c.encode(each) for each in COMMANDS])
     assert not any(isinstance(each, Exception) for each in results)

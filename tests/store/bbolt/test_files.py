@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -11,16 +12,19 @@ from hypothesis import strategies as st
 
 from balsa_store.bbolt.pages import BUCKET_HEAD, LEAF, LEAF_ELEMENT, PAGE, PAGE_BYTES, BadFile, Meta
 from balsa_store.bbolt.reader import Reader
-from balsa_store.bbolt.writer import NODE_BYTES, Entry, Writer
+from balsa_store.bbolt.writer import NODE_BYTES, Entry, Writer, leaves
 
 Buckets = dict[bytes, list[Entry]]
 
 
-def write(path: Path, buckets: Buckets, piece: int = 7) -> bytes:
-    def source(entries: list[Entry]) -> list[list[Entry]]:
-        return [entries[at : at + piece] for at in range(0, len(entries), piece)]
-
-    writer = Writer({name: lambda entries=entries: source(entries) for name, entries in buckets.items()})
+def write(path: Path, buckets: Buckets, spare_bytes: int = 0) -> bytes:
+    """Write a file whose leaves are planned `spare_bytes` larger than they turn out to be."""
+    writer = Writer(
+        {
+            name: [replace(leaf, most_bytes=leaf.most_bytes + spare_bytes) for leaf in leaves(entries)]
+            for name, entries in buckets.items()
+        }
+    )
     for _ in writer.plan():
         pass
     data = b"".join(writer.pages())
@@ -60,10 +64,10 @@ KEYS = st.dictionaries(st.binary(min_size=1, max_size=300), st.binary(max_size=3
 
 @pytest.mark.slow
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
-@given(st.dictionaries(st.binary(min_size=1, max_size=20), KEYS, max_size=4), st.integers(1, 20))
-def test_any_entries(tmp_path: Path, contents: dict[bytes, dict[bytes, bytes]], piece: int) -> None:
+@given(st.dictionaries(st.binary(min_size=1, max_size=20), KEYS, max_size=4), st.integers(0, 9000))
+def test_any_entries(tmp_path: Path, contents: dict[bytes, dict[bytes, bytes]], spare_bytes: int) -> None:
     buckets = {name: sorted(entries.items()) for name, entries in contents.items()}
-    write(tmp_path / "db", buckets, piece)
+    write(tmp_path / "db", buckets, spare_bytes)
     assert read(tmp_path / "db") == buckets
 
 

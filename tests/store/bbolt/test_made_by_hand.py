@@ -9,7 +9,7 @@ import pytest
 
 from balsa_store.bbolt.pages import BadFile, Meta
 from balsa_store.bbolt.reader import Reader
-from balsa_store.bbolt.writer import NODE_BYTES, Writer
+from balsa_store.bbolt.writer import NODE_BYTES, Writer, leaves
 from tests.support.tables import outcome
 
 SIZE = 512
@@ -193,6 +193,6 @@ def test_without_a_meta_page_the_fault_of_the_first_is_named(tmp_path: Path) -> 
 
 @pytest.mark.parametrize(("more_bytes", "pages"), [(0, 4 + 8), (1, 4 + 1 + 1 + 8)])
 def test_a_leaf_is_filled_to_its_last_byte(more_bytes: int, pages: int) -> None:
-    writer = Writer({b"b": lambda: [[(b"a", b""), (b"b", bytes(NODE_BYTES - 50 + more_bytes))]]})
+    writer = Writer({b"b": leaves([(b"a", b""), (b"b", bytes(NODE_BYTES - 50 + more_bytes))])})
     list(writer.plan())
     assert len(b"".join(writer.pages())) == writer.size_bytes == pages * 4096

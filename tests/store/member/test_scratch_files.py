@@ -37,7 +37,7 @@ def test_an_installed_snapshot_takes_the_place_of_the_old_files(space: ScratchSp
         pass
     tend(space)
     assert files > 10
-    assert space.files <= machine.store.size_bytes // FILE_BYTES + 2
+    assert space.files <= machine.store.plain_bytes // FILE_BYTES + 2
     assert type(machine.store.index.current(b"k000")) is ColdRecord
     assert machine.store.range(everything) == leader.store.range(everything)
 

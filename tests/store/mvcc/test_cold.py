@@ -85,7 +85,7 @@ def test_through_moves_compactions_and_a_disk_that_fails(space: ScratchSpace, mo
     for each in stores:
         release(each)
     assert list(MvccView(store).chunks()) == list(MvccView(plain).chunks())
-    assert store.size_bytes == plain.size_bytes
+    assert (store.size_bytes, store.plain_bytes) == (plain.size_bytes, plain.plain_bytes)
 
 
 @pytest.mark.parametrize("room", ["enough", "none", "for some writes"])
@@ -170,7 +170,7 @@ def test_the_few_records_that_a_compaction_leaves_do_not_keep_their_files(space:
     release(store)
     tend(space)
     assert files > 40
-    assert space.files <= store.size_bytes // FILE_BYTES + 3
+    assert space.files <= store.plain_bytes // FILE_BYTES + 3
     assert (store.range(RangeRequest(**ALL)), forms(store)) == (before, {ColdRecord})
 
 

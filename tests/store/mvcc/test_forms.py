@@ -9,9 +9,10 @@ from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import cold, compression, repacking, slices
 from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdRecord, ColdValues
 from balsa_store.mvcc.compression import Compression
-from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
+from balsa_store.mvcc.index import KeyIndex
 from balsa_store.mvcc.log import RevisionLog
 from balsa_store.mvcc.messages import CompactionRequest, CompressedRecord, Record
+from balsa_store.mvcc.sizes import MEMORY_OVERHEAD_BYTES
 from balsa_store.mvcc.store import MvccStore
 from tests.store import scratch_files
 from tests.store.mvcc.test_cold import fill, release
@@ -64,7 +65,7 @@ def test_a_block_is_full_at_a_number_of_values_too(space, monkeypatch):
 
 @both_ways
 def test_a_full_file_is_finished_and_too_many_for_the_store_are_wasteful(space, monkeypatch, keep):
-    size_bytes = 1 + 100 + RECORD_OVERHEAD_BYTES
+    size_bytes = 1 + 100 + MEMORY_OVERHEAD_BYTES
     monkeypatch.setattr(scratch, "FILE_BYTES", 2 * size_bytes)
     values = ColdValues(space)
     kept = [each for _ in range(5) for each in keep(values, [record()])]
@@ -82,7 +83,7 @@ def test_compressed_values_stay_so_in_their_file_and_share_a_block(space, keep):
 
 def test_the_values_of_a_snapshot_are_compressed_unless_they_go_to_a_file(space):
     in_memory, in_files = MvccStore(LeaseTable()), MvccStore(LeaseTable(), space)
-    in_memory.size_bytes = in_files.size_bytes = LARGE
+    in_memory.plain_bytes = in_files.plain_bytes = LARGE
     in_files.kept(record())
     assert type(in_memory.all_kept([record(1000)])[0]) is CompressedRecord
     assert in_files.all_kept([record(1000)])[0].block.decompress is None
@@ -124,7 +125,7 @@ def test_repacking_leaves_plain_records_alone():
 def test_records_that_the_log_no_longer_has_are_moved_too(space, monkeypatch, compacted):
     monkeypatch.setattr(slices, "SLICE_KEYS", 2)
     index, log, values = KeyIndex(), RevisionLog(), ColdValues(space)
-    index.load(records := [record(revision=each) for each in range(2, 8)])
+    index.insert_new_keys(records := [record(revision=each) for each in range(2, 8)])
     for each in records if compacted == "meanwhile" else ():
         log.append(each)
     work = repacking.moving(index, log, 0 if log else 8, lambda each: values.kept(each, LARGE))

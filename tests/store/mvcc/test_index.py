@@ -45,7 +45,7 @@ def watched(index: KeyIndex) -> list[object]:
 
 def test_it_is_taken_apart_in_steps() -> None:
     index = KeyIndex()
-    index.load(Record(b"%d" % number, b"", 1, 1, 1) for number in range(100))
+    index.insert_new_keys(Record(b"%d" % number, b"", 1, 1, 1) for number in range(100))
     assert [index.drop_some(33) for _ in range(4)] == [True, True, True, False]
     assert b"1" not in index
 
@@ -53,7 +53,7 @@ def test_it_is_taken_apart_in_steps() -> None:
 def test_a_key_is_unknown_before_it_was_written_and_another_one_always() -> None:
     index = KeyIndex()
     index.insert(record := Record(b"k", b"v", 5, 5, 1))
-    assert index.compact(b"k", 4) == index.compact(b"other", 9) == 0
+    assert index.compact(b"k", 4) == index.compact(b"other", 9) == []
     for key, known in ((b"k", [record]), (b"other", [])):
         assert (index.at(key, 4), index.at(key, 5)) == (None, next(iter(known), None))
         assert index.since(key, 1, 10) == known
@@ -84,7 +84,7 @@ def test_changes_that_are_added_together_hash_as_they_do_one_by_one() -> None:
 
 def test_a_deleted_key_is_known_but_not_live() -> None:
     index = KeyIndex()
-    index.load(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c"))
+    index.insert_new_keys(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c"))
     index.insert(Record(b"b", b"", 0, 2, 0))
     assert [list(index.live_keys(key, b"")) for key in (b"a", b"b")] == [[b"a"], []]
     assert (list(index.known_keys(b"a", b"c")), index.count_live(b"a", b"c")) == ([b"a", b"b"], 1)
@@ -95,7 +95,7 @@ def test_a_history_keeps_what_is_after_a_compaction_and_takes_no_record_of_befor
     index, records = KeyIndex(), [Record(b"k", b"v", 5, revision, revision - 4) for revision in (5, 6, 7)]
     for each in records[1:]:
         index.insert(each)
-    assert index.compact(b"k", 5) == 0
+    assert index.compact(b"k", 5) == []
     for each in (records[0], other_form := Record(b"k", b"v", 5, 6, 2)):
         index.replace(each)
     assert (index.since(b"k", 1, 9), index.at(b"k", 6) is other_form) == (records[1:], True)
@@ -110,7 +110,7 @@ def test_a_log_holds_a_change_in_the_form_that_it_is_given() -> None:
 
 def test_a_range_has_the_current_form_of_each_live_record() -> None:
     index = KeyIndex()
-    index.load(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c", b"d", b"e"))
+    index.insert_new_keys(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c", b"d", b"e"))
     index.insert(rewritten := Record(b"a", b"new", 1, 2, 2))
     index.insert(Record(b"b", b"", 0, 3, 0))
     index.insert(recreated := Record(b"b", b"again", 4, 4, 1))
@@ -125,7 +125,7 @@ def test_a_range_has_the_current_form_of_each_live_record() -> None:
 
 def test_the_records_of_an_index_are_freed_as_it_is_taken_apart() -> None:
     index = KeyIndex()
-    index.load(Record(b"%d" % number, b"", 1, 1, 1) for number in range(100))
+    index.insert_new_keys(Record(b"%d" % number, b"", 1, 1, 1) for number in range(100))
     index.drop_some(60)
     assert len(index) == 40
     index.drop_some(60)
@@ -134,6 +134,6 @@ def test_the_records_of_an_index_are_freed_as_it_is_taken_apart() -> None:
 
 def test_deletions_that_skip_a_live_key_are_refused() -> None:
     index = KeyIndex()
-    index.load(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c"))
+    index.insert_new_keys(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c"))
     with pytest.raises(AssertionError, match="not consecutive"):
         index.insert_deletions([Record(key, b"", 0, 2, 0) for key in (b"a", b"c")])

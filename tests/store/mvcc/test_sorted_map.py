@@ -34,6 +34,13 @@ def test_it_answers_as_a_sorted_dict_does(seed):
             removed = following[: draw.choice([0, 1, 1, 3, 20])]
             found.remove(chosen, len(removed))
             model = {each: value for each, value in model.items() if each not in removed}
+        elif draw.random() < 0.1:
+            first = draw.randrange(150)
+            added = sorted(
+                {key(number) for number in range(first, first + 30, draw.choice([1, 7]))} - set(model)
+            )
+            found.add_sorted(added, [step] * len(added))
+            model |= dict.fromkeys(added, step)
         else:
             (found.replace if chosen in model else found.add)(chosen, step)
             model[chosen] = step

@@ -5,8 +5,8 @@ import pytest
 
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import snapshot
-from balsa_store.mvcc.index import RECORD_OVERHEAD_BYTES
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
+from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES
 from balsa_store.mvcc.snapshot import MvccView, finished, loading, rebuild
 from balsa_store.mvcc.store import MvccStore
 
@@ -42,8 +42,9 @@ def test_keys_that_are_older_than_the_log_fill_as_many_chunks_as_they_need(monke
 
 @pytest.mark.parametrize(("room_bytes", "counts"), [(0, [2, 1]), (-1, [1, 1, 1]), (-400, [1, 1, 1])])
 def test_a_chunk_ends_before_the_record_that_does_not_fit(monkeypatch, room_bytes, counts):
-    monkeypatch.setattr(snapshot, "CHUNK_BYTES", 1 + RECORD_OVERHEAD_BYTES + 200 + room_bytes)
-    assert [len(each) for each in MvccView(filled(b"a", b"b", b"c", value=bytes(100))).log()] == counts
+    monkeypatch.setattr(snapshot, "CHUNK_BYTES", 2 * (1 + RECORD_OVERHEAD_BYTES + 100) + room_bytes)
+    _, *chunks, _ = MvccView(filled(b"a", b"b", b"c", value=bytes(100))).chunks()
+    assert [len(msgspec.msgpack.decode(chunk)[1]) for chunk in chunks] == counts
 
 
 def test_nothing_is_released_until_the_last_view_is_closed():

@@ -15,7 +15,7 @@ from balsa_store.state.lease_keeper import LeaseKeeper
 from balsa_store.state.machine import StoreMachine
 from tests.store.api.doubles import MEMBER_ID, InstantEngine
 
-PUT = PutRequest(b"k", b"x" * 743)
+PUT = PutRequest(b"k", b"x" * 959)
 OF_PUT = RequestOp(request_put=PUT)
 
 

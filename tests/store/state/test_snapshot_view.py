@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from balsa_store.backup import snapshot_file
-from balsa_store.backup.etcd_buckets import REVISION, EtcdView
-from balsa_store.bbolt.writer import Entry, Source
+from balsa_store.backup.etcd_buckets import EtcdView
+from balsa_store.backup.etcd_keys import REVISION
+from balsa_store.bbolt.writer import Source, leaves
 from balsa_store.mvcc.errors import Compacted
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
 from balsa_store.state.lease_keeper import LeaseKeeper
@@ -70,17 +70,10 @@ class Bumped(EtcdView):
     def buckets(self) -> dict[bytes, Source]:
         compacted = (b"scheduledCompactRev", REVISION.pack(self.revision, b"_", 0))
         found = super().buckets()
-        keys, meta = found[b"key"], found[b"meta"]
-
-        def with_one_more() -> Iterator[list[Entry]]:
-            yield from keys()
-            yield [(REVISION.pack(self.revision, b"_", 0), b"")]
-
-        def marked() -> Iterator[list[Entry]]:
-            entries = [entry for piece in meta() for entry in piece if entry[0] != compacted[0]]
-            yield sorted([*entries, compacted])
-
-        return {**found, b"key": with_one_more, b"meta": marked}
+        keys = [*found[b"key"], *leaves([(REVISION.pack(self.revision, b"_", 0), b"")])]
+        (meta,) = found[b"meta"]
+        marked = dict([*zip(*meta.entries(), strict=True), compacted])
+        return {**found, b"key": keys, b"meta": leaves(sorted(marked.items()))}
 
 
 def test_an_etcd_whose_revision_was_raised(tmp_path: Path) -> None:
