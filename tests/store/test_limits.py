@@ -17,18 +17,22 @@ from balsa_base.transport import (
     tls_layer,
 )
 from balsa_store.api.channel import connection as channel
+from balsa_store.api.gateway import routes, streams
 from balsa_store.api.grpc import call, connection, server
 from balsa_store.api.http import parser
+from balsa_store.auth.tokens import MAX_TOKENS
 from balsa_store.backup import snapshot_file
 from balsa_store.bbolt import pages, writer
 from balsa_store.client import channel_frames, transport
+from balsa_store.lease.table import MAX_LEASES
+from balsa_store.member import flags
 from balsa_store.mvcc import snapshot as key_snapshot
-from balsa_store.mvcc.txn import MAX_TXN_OPS
+from balsa_store.mvcc.txn import MAX_NESTING, MAX_TXN_OPS
 from balsa_store.raft import codec, config, stretch
 from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
 from balsa_store.service import limits, membership, watch_session
 from balsa_store.traffic import live, record_files, recorder
-from balsa_store.watch import stream
+from balsa_store.watch import hub, stream
 from tests.store.limits_page import figures, misfits
 
 RAFT = config.Limits()
@@ -41,6 +45,17 @@ PROMISED = {
     "Total data size": [limits.QUOTA_BYTES],
     "Store request size": [limits.MAX_REQUEST_BYTES],
     "Total size of the members' peer URLs": [membership.MAX_URL_BYTES],
+    "Client connections of a member": [flags.MAX_CONNECTIONS],
+    "Concurrent calls on one gRPC connection": [connection.MAX_STREAMS],
+    "Unread responses on one gRPC connection": [server.QUEUE_BYTES],
+    "Concurrent requests to a member's JSON gateway": [routes.MAX_IN_FLIGHT],
+    "Writes in progress at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
+    "Watch streams of a member": [watch_session.MAX_WATCH_STREAMS],
+    "Watches on one stream": [hub.MAX_WATCHERS_PER_STREAM],
+    "Waiting requests on one gateway stream": [streams.MAX_MESSAGES_WAITING, streams.MAX_WAITING_BYTES],
+    "Leases in a store": [MAX_LEASES],
+    "Login tokens of a member": [MAX_TOKENS],
+    "Depth of nested transactions": [MAX_NESTING],
     "Operations per transaction": [MAX_TXN_OPS],
     "A member's [record of requests]": [*recorder.LIMITS_BYTES.values(), record_files.MIN_FREE_BYTES],
     "Size of an entry in the record": [

@@ -6,8 +6,10 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TypeVar
+from contextlib import contextmanager
+from typing import Protocol, TypeVar
 
 from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily, Metric
 
@@ -38,12 +40,20 @@ _OK = Code.OK
 _INTERNAL = Code.INTERNAL
 
 
+class CountedStream(Protocol):
+    received_messages: int
+    sent_messages: int
+
+
 class Calls:
     def __init__(self, timed: bool = False) -> None:
         self._started = dict.fromkeys(TYPES, 0)
         self._handled = {name: dict.fromkeys(Code, 0) for name in TYPES}  # every series exists from the start
         self._times = {name: Histogram(BOUNDS_S) for name in TYPES} if timed else None
         self._by_client: dict[tuple[str, bytes], int] = {}
+        self._open_streams: dict[CountedStream, str] = {}
+        self._received = Counter[str]()  # the messages of the streams that have ended
+        self._sent = Counter[str]()
 
     def count_client(self, kind: str, version: bytes) -> None:
         """Count a `unary` or `stream` call by the version of the API that its client names."""
@@ -76,6 +86,17 @@ class Calls:
             if self._times is not None:
                 self._times[name].observe(time.perf_counter() - began)
 
+    @contextmanager
+    def counting_messages(self, name: str, stream: CountedStream) -> Iterator[None]:
+        """Count the messages of a stream of the RPC `name`. Those of unary calls follow from the calls' counts."""
+        self._open_streams[stream] = name
+        try:
+            yield
+        finally:
+            del self._open_streams[stream]
+            self._received[name] += stream.received_messages
+            self._sent[name] += stream.sent_messages
+
     def collect(self) -> Iterator[Metric]:
         started = CounterMetricFamily("grpc_server_started", "Calls that began.", labels=LABELS)
         handled = CounterMetricFamily(
@@ -95,7 +116,23 @@ class Calls:
         yield handled
         if self._times is not None:
             yield times
+        yield from self._messages()
         yield self._clients()
+
+    def _messages(self) -> Iterator[Metric]:
+        received = self._received.copy()
+        sent = self._sent.copy()
+        for stream, name in self._open_streams.items():
+            received[name] += stream.received_messages
+            sent[name] += stream.sent_messages
+        requests = CounterMetricFamily("grpc_server_msg_received", "Messages from clients.", labels=LABELS)
+        responses = CounterMetricFamily("grpc_server_msg_sent", "Messages to clients.", labels=LABELS)
+        for name, kind in TYPES.items():
+            labels = [kind, *name.split("/")]
+            requests.add_metric(labels, received[name] if kind == BIDI_STREAM else self._started[name])
+            responses.add_metric(labels, self._handled[name][_OK] if kind == UNARY else sent[name])
+        yield requests
+        yield responses
 
     def _clients(self) -> Metric:
         family = CounterMetricFamily(

@@ -87,11 +87,22 @@ class Metrics(Collector):
     def _server_counters(self) -> Rows:
         counters = self._service.counters
         servers = [server for server in (self.server, *self.other_servers) if server is not None]
-        leader_changes = self._service.engine.status().leader_changes
+        status = self._service.engine.status()
         received = sum(server.received_bytes for server in servers)
         sent = sum(server.sent_bytes for server in servers)
         return (
-            ("etcd_server_leader_changes_seen", "Changes of the leader seen.", leader_changes),
+            ("etcd_server_leader_changes_seen", "Changes of the leader seen.", status.leader_changes),
+            ("etcd_server_slow_apply", "Log entries that took over 100 ms to apply.", status.slow_applies),
+            (
+                "etcd_server_heartbeat_send_failures",
+                "Stalls of this member as the leader.",
+                status.late_heartbeats,
+            ),
+            (
+                "etcd_server_slow_read_indexes",
+                "Read indexes that timed out.",
+                counters.read_indexes_timed_out,
+            ),
             ("etcd_server_proposals_failed", "Proposals that failed.", counters.proposals_failed),
             ("etcd_server_read_indexes_failed", "Read indexes that failed.", counters.read_indexes_failed),
             (
@@ -132,6 +143,7 @@ class Metrics(Collector):
             ("etcd_debugging_mvcc_watch_stream_total", "Watch streams.", hub.streams),
             ("etcd_debugging_mvcc_watcher_total", "Watchers.", len(hub)),
             ("etcd_debugging_mvcc_slow_watcher_total", "Watchers that catch up.", hub.unsynced),
+            ("etcd_debugging_mvcc_pending_events_total", "Events that wait to be sent.", hub.waiting_events),
         )
 
     def _store_counters(self) -> Rows:
@@ -149,6 +161,16 @@ class Metrics(Collector):
             ("etcd_debugging_lease_granted", "Leases granted here.", counters.leases_granted),
             ("etcd_debugging_lease_revoked", "Leases revoked here.", counters.leases_revoked),
             ("etcd_debugging_lease_renewed", "Leases renewed here.", counters.leases_renewed),
+            (
+                "etcd_debugging_server_lease_expired",
+                "Leases expired here.",
+                self._service.leases.expired_count,
+            ),
+            (
+                "etcd_debugging_mvcc_events",
+                "Events sent to watchers.",
+                self._service.machine.hub.taken_events,
+            ),
         )
 
     def _range_times(self) -> Metric:

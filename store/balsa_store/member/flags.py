@@ -16,6 +16,7 @@ from balsa_store.service.service import VERSION
 # These are the verbosities of etcd's levels. Errors are always logged, since one of them says why a member exits.
 _LOG_LEVELS = {"debug": 4, "info": 2, "warn": -1, "error": -2, "panic": -2, "fatal": -2}
 LARGEST_REQUEST_BYTES = 32 * 1024 * 1024  # A request has to fit into one frame of the peer protocol.
+MAX_CONNECTIONS = 20_000  # of each of three frontends, which together stay below `process.OPEN_FILES`
 CLIENT_URL = "https://127.0.0.1:2379"
 _TEXT = """\
 Run one member of a key-value store that has etcd's v3 API and is replicated by Raft. All members of a cluster need
@@ -270,8 +271,8 @@ def _tuning_flags(parser: Parser) -> None:
     add(
         "--max-concurrent-connections",
         type=int,
-        default=4096,
-        help="largest number of client connections",
+        default=MAX_CONNECTIONS,
+        help="largest number of client connections; the limit on open files may lower it",
     )
     add(
         "--grpc-keepalive-min-time",

@@ -151,7 +151,7 @@ class Frontends:
         tokens = self._tokens
         calls = self._calls
         gateway = JsonGateway(service, tokens, probes, JsonStreams(service, tokens).handlers(), calls)
-        server = Server(gateway, args.max_concurrent_connections)
+        server = Server(gateway, settings.max_connections(args))
         server.extra_request_bytes = settings.extra_request_bytes(args)
         server.origins = frozenset(origin.removesuffix("/").encode() for origin in urls.split(args.cors))
         server.keepalive_min_time_s = args.grpc_keepalive_min_time

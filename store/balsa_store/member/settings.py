@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import resource
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -220,6 +221,13 @@ def choose_durability(args: argparse.Namespace) -> None:
         and data_dir(args).resolve().is_relative_to(Path(home).resolve())
     ):
         durability.turn_off()
+
+
+def max_connections(args: argparse.Namespace) -> int:
+    """Return the limit on client connections. A quarter of the open files is left for the log and the peers."""
+    open_files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = int(args.max_concurrent_connections)
+    return wanted if open_files == resource.RLIM_INFINITY else min(wanted, open_files * 3 // 4)
 
 
 def request_bytes(args: argparse.Namespace) -> int:

@@ -102,6 +102,8 @@ class RaftStatus:
     leader_changes: int = 0  # seen since this member started
     applied_term: int = 0  # the term of the entry at `applied_index`
     had_leader_recently: bool = False  # A leader was known within the last election timeout.
+    slow_applies: int = 0  # since this member started, as is the following
+    late_heartbeats: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,14 @@ from typing import Any, Self, TypeVar
 from balsa_base.program.histogram import Histogram, exponential
 from balsa_store.auth.errors import OldRevision, UserEmpty
 from balsa_store.auth.messages import As
-from balsa_store.errors import BadFeatureForLearner, NeedsVoter, NoLeader, RequestTooLarge, from_raft
+from balsa_store.errors import (
+    BadFeatureForLearner,
+    NeedsVoter,
+    NoLeader,
+    RequestTooLarge,
+    TimedOut,
+    from_raft,
+)
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.slices import Steps
 from balsa_store.raft.interface import Engine, RaftError, RaftStatus, Role
@@ -57,6 +64,7 @@ class Counters:
     leases_revoked: int = 0
     leases_renewed: int = 0
     read_indexes_failed: int = 0
+    read_indexes_timed_out: int = 0
     proposals_failed: int = 0
     proposals_pending: int = 0
     health_successes: int = 0
@@ -238,6 +246,7 @@ class Proposer:
             await self.engine.read_index(self.limits.request_timeout_s)
         except RaftError as error:
             self.counters.read_indexes_failed += 1
+            self.counters.read_indexes_timed_out += isinstance(from_raft(error), TimedOut)
             if self.engine.status().role is Role.LEARNER:
                 raise BadFeatureForLearner from error
             raise from_raft(error) from error

@@ -22,7 +22,7 @@ from balsa_store.service.service import StoreService
 from balsa_store.service.watch_admission import WatchAdmission
 from balsa_store.watch.stream import Batch, Spec, Watcher, WatchResponse, WatchStream
 
-MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are refused
+MAX_WATCH_STREAMS = 200_000  # at one member, through both transports; more are refused
 LEADER_CHECK_S = leader_check.LEADER_CHECK_S
 LEADERLESS_S = leader_check.LEADERLESS_S
 FRAGMENT_BYTES = 3 * 512 * 1024  # a watcher that takes fragments gets longer responses in pieces, as in etcd

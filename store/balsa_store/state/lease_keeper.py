@@ -64,6 +64,7 @@ class LeaseKeeper:
         self._record_at = -math.inf
         self._has_record = asyncio.Event()
         self._is_in_step = False
+        self.expired_count = 0  # of the leases that this member has revoked as the leader
         # The leader calls this with a lease that it has revoked, the revision of that, and some of its keys.
         self.on_expired: Callable[[int, int, list[bytes]], None] = lambda id, revision, keys: None
 
@@ -216,6 +217,7 @@ class LeaseKeeper:
         outcome = await _propose(proposer, command)
         for result in outcome if isinstance(outcome, list) else [outcome]:
             if isinstance(result, LeaseResult):
+                self.expired_count += 1
                 self.on_expired(result.id, result.revision, keys[result.id])
 
     async def _record_time(self, proposer: _TermProposer, table: LeaseTable) -> None:

@@ -38,7 +38,7 @@ from balsa_store.watch.stream import (
 
 SYNC_CHANGES = 2000  # the changes fetched for one watcher in one step
 SYNC_TURN_CHANGES = 8000  # the changes scanned in one turn, for all watchers of a stream
-MAX_WATCHERS_PER_STREAM = 10_000
+MAX_WATCHERS_PER_STREAM = 1_000_000
 
 BROADCAST_ID = -1  # a progress response about all watchers of a stream
 
@@ -68,6 +68,7 @@ class WatchHub:
         self._ranges = RangeIndex()  # groups that watch a range
         self._streams: dict[WatchStream, None] = {}
         self._uncounted: set[WatchStream] = set()
+        self._events_of_closed = 0
         self._gathered: dict[Spec, Batch] | None = None  # each group's events of an unfinished revision
         self._compacted = store.compact_revision  # the last compaction that the watchers were told of
         self._late: dict[Spec, None] = {}  # groups that were formed after a part of that revision was matched
@@ -83,6 +84,14 @@ class WatchHub:
     def streams(self) -> int:
         return len(self._streams) - len(self._uncounted)
 
+    @property
+    def taken_events(self) -> int:
+        return self._events_of_closed + sum(stream.taken_events for stream in self._streams)
+
+    @property
+    def waiting_events(self) -> int:
+        return sum(stream.waiting_events for stream in self._streams)
+
     # -- streams and watchers --
 
     def open_stream(self, on_ready: Callable[[], None], is_counted: bool = True) -> WatchStream:
@@ -97,6 +106,8 @@ class WatchHub:
         for id in list(stream.watchers):
             self._remove(stream, id)
         self._streams.pop(stream, None)
+        self._events_of_closed += stream.taken_events
+        stream.taken_events = 0
         self._uncounted.discard(stream)
 
     def create(

@@ -119,7 +119,8 @@ class WatchStream:
         self.paused: set[Watcher] = set()  # unconfirmed watchers that are neither synced nor unsynced
         self.withheld: set[Watcher] = set()  # those that a fault keeps from being synced or unsynced
         self._outbox: deque[WatchResponse] = deque()
-        self._events = 0
+        self.taken_events = 0
+        self.waiting_events = 0
         self._size_bytes = 0
         self._on_ready = on_ready
         self.next_id = 0
@@ -131,7 +132,7 @@ class WatchStream:
 
     @property
     def has_room(self) -> bool:
-        return self._events < MAX_OUTBOX_EVENTS and self._size_bytes < MAX_OUTBOX_BYTES
+        return self.waiting_events < MAX_OUTBOX_EVENTS and self._size_bytes < MAX_OUTBOX_BYTES
 
     @property
     def takes_requests(self) -> bool:
@@ -146,7 +147,7 @@ class WatchStream:
         else:
             self._outbox.append(response)
         if batch is not None:
-            self._events += len(batch.events)
+            self.waiting_events += len(batch.events)
             self._size_bytes += batch.size_bytes
         if was_idle:
             self._on_ready()
@@ -165,7 +166,8 @@ class WatchStream:
         """
         taken = list(self._outbox)
         self._outbox.clear()
-        self._events = self._size_bytes = 0
+        self.taken_events += self.waiting_events
+        self.waiting_events = self._size_bytes = 0
         return taken
 
 

@@ -44,6 +44,7 @@ class Body:
     """The part of a stream that reads a request."""
 
     feed: Callable[[bytes], None]
+    received_messages = 0
 
     def attach(self, on_body: Callable[[bytes], None], on_end: Callable[[], None]) -> None:
         self.feed = on_body
@@ -75,7 +76,7 @@ def test_watches_of_a_stream(service: StoreService, monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.parametrize(
     "flood",
-    [b"{}\n" * (json_streams.MAX_MESSAGES_WAITING + 1), b'{"a":"' + b"x" * json_streams.MAX_MESSAGE_BYTES],
+    [b"{}\n" * (json_streams.MAX_MESSAGES_WAITING + 1), b'{"a":"' + b"x" * json_streams.MAX_WAITING_BYTES],
     ids=["messages", "a message without end"],
 )
 def test_messages_of_a_json_stream(flood: bytes) -> None:
@@ -159,7 +160,7 @@ async def test_connections_through_both_transports(tls: TlsFiles, tmp_path: Path
 def test_a_json_stream_stops_splitting_messages_at_its_bound() -> None:
     body: Any = Body()
     messages = Messages(body)
-    body.feed(b"{}" * 10_000)
+    body.feed(b"{}" * 30_000)
     assert len(messages._messages) == json_streams.MAX_MESSAGES_WAITING + 1
 
 

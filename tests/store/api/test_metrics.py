@@ -202,3 +202,34 @@ async def test_calls_are_counted_by_a_bounded_number_of_client_versions(
 
     assert (counts("stream", ".*"), counts("unary", "3.7"), counts("unary", "no.*")) == ([1], [2], [])
     assert (len(counts(".*", ".*")), sum(counts("unary", ".*"))) == (64, 74)
+
+
+async def test_messages_events_and_expired_leases_are_counted(tls: TlsFiles, tmp_path: Path) -> None:
+    async def count(name: str, **labels: str) -> float:
+        return sum(select(await scrape(cluster.urls[0], tls), name, labels))
+
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        changes = client.watch(b"a", start_revision=1)
+        await client.put(b"a", b"1", lease=(await client.lease_grant(2)).id)
+        await anext(changes)
+        await anext(changes)  # The lease has expired.
+        sent = await count("grpc_server_msg_sent_total", grpc_method="Watch")
+        assert sent >= 2
+        assert await count("grpc_server_msg_received_total", grpc_method="Watch") >= 1
+        await changes.close()
+        assert await count("grpc_server_msg_sent_total", grpc_method="Watch") >= sent
+        assert await count("grpc_server_msg_sent_total", grpc_method="Put") == 1
+        assert await count("etcd_debugging_mvcc_events_total") == 2
+        assert await count("etcd_debugging_mvcc_pending_events_total") == 0
+        assert await count("etcd_debugging_server_lease_expired_total") == 1
+
+
+async def test_a_slow_apply_is_counted(
+    tls: TlsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        await client.put(b"a", b"1")
+        assert select(await scrape(cluster.urls[0], tls), "etcd_server_slow_apply_total", {}) == [0]
+        monkeypatch.setattr("balsa_store.raft.core.applier.SLOW_APPLY_S", -1)
+        await client.put(b"a", b"2")
+        assert select(await scrape(cluster.urls[0], tls), "etcd_server_slow_apply_total", {}) >= [1]

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 
 _TOKEN = re.compile(rb'\\.?|["{}]', re.DOTALL)
+_TEXT = re.compile(rb"\S|\Z")
 
 
 class MessageSplitter:
@@ -14,7 +15,7 @@ class MessageSplitter:
     message up to the end of its line, so that the decoder says what is wrong with it."""
 
     def __init__(self) -> None:
-        self._buffer = b""
+        self._buffer = bytearray()
         # This many bytes of the buffer are scanned; `_depth` and `_in_string` are the state at that point.
         self._seen = 0
         self._depth = 0
@@ -27,20 +28,20 @@ class MessageSplitter:
     def feed(self, data: bytes) -> Iterator[bytes]:
         self._buffer += data
         while end := self._end_of_message():
-            yield self._buffer[:end]
-            self._buffer = self._buffer[end:]
+            yield bytes(self._buffer[:end])
+            del self._buffer[:end]
             self._seen = 0
 
     def flush(self) -> bytes:
         """Return and clear the bytes of an incomplete message."""
-        rest = self._buffer.strip()
-        self._buffer = b""
+        rest = bytes(self._buffer.strip())
+        self._buffer.clear()
         return rest
 
     def _end_of_message(self) -> int:
         """Return the offset at which the buffer's first message ends, or 0 if it is not complete."""
         if not self._depth:
-            self._buffer = self._buffer.lstrip()
+            del self._buffer[: next(_TEXT.finditer(self._buffer)).start()]
             if not self._buffer.startswith(b"{"):
                 return self._buffer.find(b"\n") + 1
         for token in _TOKEN.finditer(self._buffer, self._seen):

@@ -37,7 +37,7 @@ from balsa_store.service.methods import CANCELLABLE, METHODS, Encoder, Row, full
 from balsa_store.service.service import StoreService
 from balsa_store.traffic import live
 
-MAX_IN_FLIGHT = 4096  # requests being served; more are refused, so that overload does not end in timeouts
+MAX_IN_FLIGHT = 20_000  # requests being served, including those that wait for a lock; more are refused
 
 log = logs.get("gateway")
 
@@ -156,7 +156,8 @@ class JsonGateway:
             return
         try:
             handler = self._stream_handlers[request.path]
-            await self._calls.count(NAMES[request.path], handler, request, stream)
+            with self._calls.counting_messages(NAMES[request.path], stream):
+                await self._calls.count(NAMES[request.path], handler, request, stream)
         except RequestError as error:
             await stream.refuse(error_response(error))
         except (ConnectionResetError, asyncio.CancelledError):

@@ -38,8 +38,9 @@ from balsa_store.state.machine import LeaseResult
 from balsa_store.traffic.watches import ClientWatches
 from balsa_store.watch.stream import Batch, WatchResponse
 
-MAX_MESSAGE_BYTES = 64 * 1024
-MAX_MESSAGES_WAITING = 1000  # messages of one stream that are not served yet
+# These two bound the messages of one stream that are not served yet.
+MAX_WAITING_BYTES = 4 * 1024 * 1024
+MAX_MESSAGES_WAITING = 20_000
 _WHOLE_LINE_BYTES = 16 * 1024 * 1024  # a line up to this size is one HTTP chunk, as simple clients expect
 
 
@@ -47,6 +48,8 @@ class Messages:
     """The messages in a request's body as they come."""
 
     def __init__(self, stream: Stream) -> None:
+        self._stream = stream
+        self._waiting_bytes = 0
         self._splitter = MessageSplitter()
         self._messages: deque[bytes] = deque()
         self._ended = False
@@ -64,7 +67,11 @@ class Messages:
         Raises BadRequest if too many are buffered."""
         if self._has_overflowed:
             raise BadRequest("too many or too long messages on one stream")
-        return self._messages.popleft() if self._messages else None
+        if not self._messages:
+            return None
+        self._stream.received_messages += 1
+        self._waiting_bytes -= len(self._messages[0])
+        return self._messages.popleft()
 
     async def next(self) -> bytes | None:
         """Wait for the next message, and return it, or None at the end."""
@@ -78,8 +85,11 @@ class Messages:
     def _feed(self, data: bytes) -> None:
         if self._has_overflowed:
             return
-        self._messages.extend(islice(self._splitter.feed(data), MAX_MESSAGES_WAITING + 1))
-        if self._splitter.partial_bytes > MAX_MESSAGE_BYTES or len(self._messages) > MAX_MESSAGES_WAITING:
+        messages = list(islice(self._splitter.feed(data), MAX_MESSAGES_WAITING + 1))
+        self._messages += messages
+        self._waiting_bytes += sum(map(len, messages))
+        is_too_long = self._waiting_bytes + self._splitter.partial_bytes > MAX_WAITING_BYTES
+        if is_too_long or len(self._messages) > MAX_MESSAGES_WAITING:
             self._has_overflowed = True
         self.wake.set()
 
@@ -128,6 +138,7 @@ class JsonStreams:
             async with aclosing(answers):
                 async for results in answers:
                     request.client.renewed(service, results)
+                    stream.sent_messages += len(results)
                     await stream.write(b"".join(map(self._renewal, results)))
             _raise_if_stopped(stream)
         except RequestError as error:
@@ -153,6 +164,7 @@ class JsonStreams:
             async with aclosing(observed):
                 async for record in observed:
                     fields = encode.encode_header(self._service.header()), encode.encode_record(record)
+                    stream.sent_messages += 1
                     await stream.write(b'{"result":{"header":%b,"kv":%b}}\n' % fields)
         except RequestError as error:
             request.client.note_request("Observe", service, message, error)
@@ -168,6 +180,7 @@ class JsonStreams:
             "Snapshot", lambda s, _: s.admit_maintenance(), self._for_caller(request), None
         )
         async for blob, remaining in self._service.snapshot():
+            stream.sent_messages += 1
             await stream.write(self._blob(blob, remaining))
 
     def _blob(self, data: bytes, remaining: int) -> bytes:
@@ -226,10 +239,12 @@ class JsonWatch(WatchSession):
         return None if text is None else decode(m.WatchRequest, text)
 
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
+        self._stream.sent_messages += 1
         header = encode.encode_header(self._service.header(response.revision))
         return encode.encode_watch_lines(header, response, FRAGMENT_BYTES)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
+        self._stream.sent_messages += 1
         groups = yield from self._grouping(response, batch, _for_each(_encode_once), b",")
         header = encode.encode_header(self._service.header(response.revision))
         if len(groups) == 1 and sum(map(len, groups[0])) > _WHOLE_LINE_BYTES:
@@ -251,6 +266,7 @@ class _PackedWatch(JsonWatch):
         return frames.pack(0, frames.ERROR, error_line(error))
 
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
+        self._stream.sent_messages += 1
         batch = response.batch
         if batch is None:
             return packed_watch.frame(response, [])
@@ -261,5 +277,6 @@ class _PackedWatch(JsonWatch):
         return packed_watch.frame(response, batch.encoded_msgpack)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
+        self._stream.sent_messages += 1
         groups = yield from self._grouping(response, batch, _for_each(packed_watch.encode_event), b"")
         return packed_watch.frame(response, [piece for group in groups for piece in group])

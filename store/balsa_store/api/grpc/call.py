@@ -68,6 +68,9 @@ class _Connection(Protocol):
 
 
 class Call:
+    received_messages = 0
+    sent_messages = 0  # Whoever calls `send_framed` adds to this.
+
     def __init__(self, connection: _Connection, stream_id: int, head: Head, extra_bytes: int = 0) -> None:
         self._max_bytes = MAX_MESSAGE_BYTES + extra_bytes
         self.head = head
@@ -147,6 +150,7 @@ class Call:
         is_compressed = buffer[0]
         message = bytes(memoryview(buffer)[PREFIX_BYTES:end])
         del buffer[:end]
+        self.received_messages += 1
         self._connection.consumed(self.stream_id, end)
         if is_compressed:
             return self._connection.expanded(
@@ -175,6 +179,7 @@ class Call:
 
     async def send(self, message: bytes) -> None:
         """Send one message of a stream, and wait while the client is slow. Raises CallReset."""
+        self.sent_messages += 1
         await self.send_framed(framed(message))
 
     async def _wait(self, queued_bytes: int) -> None:

@@ -27,7 +27,7 @@ from balsa_store.api.grpc.events import (
 )
 from balsa_store.api.grpc.header_block import EMPTY_TABLE, MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest
 
-MAX_STREAMS = 4096  # calls on one connection, those included whose client has given up
+MAX_STREAMS = 65_536  # calls on one connection, those included whose client has given up
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent
 # Only whole messages are consumed, so the rest of a window must always have room for the largest one.
 _REFILL_BYTES = STREAM_WINDOW_BYTES - PREFIX_BYTES - MAX_MESSAGE_BYTES

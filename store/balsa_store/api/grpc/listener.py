@@ -104,7 +104,8 @@ class GrpcMethods:
 
     async def _stream(self, stream: Stream, call: Call) -> None:
         call.blocking = True
-        await stream(self._for_caller(call.head, call.peer_name, "stream"), call)
+        with self._calls.counting_messages(call.head.path[1:].decode(), call):
+            await stream(self._for_caller(call.head, call.peer_name, "stream"), call)
 
     def _for_caller(self, head: Head, peer_name: str, kind: str = "unary") -> StoreService:
         """Count a gRPC call in the metrics, and return the store service that acts as the calling user. While

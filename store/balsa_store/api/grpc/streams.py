@@ -36,6 +36,7 @@ async def keep_alive(service: StoreService, call: Call) -> None:
             async for results in answers:
                 call.client.renewed(service, results)
                 header = encode.header_field(service.header())
+                call.sent_messages += len(results)
                 await call.send_framed(b"".join(framed(encode.lease(header, renewal)) for renewal in results))
     except RequestError as error:
         call.client.note_request("LeaseKeepAlive", service, None, error)

@@ -32,11 +32,14 @@ class GrpcWatch(WatchSession):
 
     def encode(self, response: WatchResponse) -> Iterator[bytes]:
         header = encode.header_field(self._service.header(response.revision))
-        return map(framed, watch_messages(header, response))
+        messages = watch_messages(header, response)
+        self._call.sent_messages += len(messages)
+        return map(framed, messages)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
         groups = yield from self._grouping(response, batch, encode.events, b"")
         start = encode.watch_start(encode.header_field(self._service.header(response.revision)), response)
+        self._call.sent_messages += len(groups)
         pieces = []
         for group in groups:
             head = start if group is groups[-1] else start + encode.FRAGMENT

@@ -393,6 +393,8 @@ class Stream(ABC):
         self._early: list[bytes] = []  # pieces that came before the handler attached itself
         self._on_body: Callable[[bytes], None] = self._early.append
         self._on_end: Callable[[], None] = lambda: None
+        self.received_messages = 0  # The handler counts these two, since only it knows where a message ends.
+        self.sent_messages = 0
         self.ended = False
         self.content_type = "application/json"
         self.on_lost_callback: Callable[[], None] = lambda: None

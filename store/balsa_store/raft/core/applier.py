@@ -24,6 +24,8 @@ from balsa_store.raft.interface import MembershipError, StateMachine
 from balsa_store.raft.membership import Change
 from balsa_store.raft.storage.entry import Group, Kind, unpack_change, unpack_commands
 
+SLOW_APPLY_S = 0.1  # etcd's default of --warning-apply-duration
+
 _Work = Generator[None, None, Sequence[Any]]
 
 
@@ -50,6 +52,8 @@ class Applier:
         self._clock = clock
         self._slicing = machine if isinstance(machine, _SlicingMachine) else None
         self._unfinished: tuple[int, Sequence[Group], _Work] | None = None
+        self._began_at = 0.0  # when the work on the current entry began
+        self.slow_count = 0
 
     @property
     def is_midway(self) -> bool:
@@ -64,6 +68,8 @@ class Applier:
         # A snapshot has replaced the state in which that entry was being applied.
         if self._unfinished is not None and not self.is_midway:
             self._unfinished = None
+        if self._unfinished is None:
+            self._began_at = self._clock()
         while index < last:
             index += 1
             if self._unfinished is None:
@@ -76,7 +82,10 @@ class Applier:
             if self._unfinished is not None and not self._go_on(*self._unfinished[1:], until):
                 break
             core.set_applied(index)
-            if self._clock() > until:
+            now = self._clock()
+            self.slow_count += now - self._began_at > SLOW_APPLY_S
+            self._began_at = now
+            if now > until:
                 break
 
     def _apply_entry(self, index: int, data: bytes) -> None:

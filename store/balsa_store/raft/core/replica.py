@@ -140,6 +140,7 @@ class Replica:
             storage.log,
             lambda: self.core.applied,
         )
+        self._late_heartbeats = 0
         self._pace = Pace(config.heartbeat_interval_s, config.election_timeout_s)
         self._turn_at = self._heartbeat_at = clock()
         self._due_at = self._turn_at + config.heartbeat_interval_s  # a turn after this is late
@@ -357,6 +358,8 @@ class Replica:
             wal_size_bytes=self._log.wal.size_bytes,
             members=self.membership.sorted(),
             leader_changes=self.leadership.changes,
+            slow_applies=self._applier.slow_count,
+            late_heartbeats=self._late_heartbeats,
             applied_term=self._log.term_at(core.applied) or 0,
             had_leader_recently=self._clock() - self._had_leader_at < self._config.election_timeout_s,
         )
@@ -403,6 +406,7 @@ class Replica:
         self._pace.note_turn(now, late)
         if late > STALL_HEARTBEATS * self._config.heartbeat_interval_s:
             _log.warning("did not run for a while", seconds=round(late, 3))
+            self._late_heartbeats += self.core.is_leader
             self.core.forgive_stall(late)
         self._turn_at = now
 

@@ -54,7 +54,7 @@ def opened() -> Connection:
 
 def test_what_the_server_announces() -> None:
     settings, window = read(Connection().take_output())
-    assert settings.settings == {1: 0, 3: 4096, 4: WINDOW_BYTES, 6: 16_384}
+    assert settings.settings == {1: 0, 3: 65_536, 4: WINDOW_BYTES, 6: 16_384}
     assert (window.stream_id, window.window_increment + 65_535) == (0, 2**24)
 
 
