@@ -19,6 +19,7 @@ from balsa_certs.errors import Unreadable
 from balsa_certs.kubeconfig import KubeConfig
 
 NO_LIMIT = 1 << 30  # as a line width, it keeps long values from being folded
+_NULL = "tag:yaml.org,2002:null"
 _COMMENT = re.compile(r"^\s*#|\s#", re.MULTILINE)
 
 
@@ -111,11 +112,13 @@ def has_comments(text: str) -> bool:
 
 def _parse(text: str) -> MappingNode:
     try:
-        root = yaml.compose(text, Loader=yaml.SafeLoader)
+        documents = list(yaml.compose_all(text, Loader=yaml.SafeLoader))
     except yaml.YAMLError as error:
         raise Unreadable(f"it is not YAML: {' '.join(str(error).split())}") from error
-    if root is None:
-        root = _to_yaml_node({"apiVersion": "v1", "kind": "Config"})
+    roots = [node for node in documents if node.tag != _NULL]  # A last `---` begins an empty document.
+    if len(roots) > 1:
+        raise Unreadable("it has several YAML documents, of which kubectl reads only the first")
+    root = roots[0] if roots else _to_yaml_node({"apiVersion": "v1", "kind": "Config"})
     if not isinstance(root, MappingNode):
         raise Unreadable("it is not a kubeconfig")
     return root

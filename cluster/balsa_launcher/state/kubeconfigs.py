@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import json
 import os
 import re
 import stat
@@ -264,7 +265,8 @@ def _read(path: Path) -> str:
     try:
         if not stat.S_ISREG(path.stat().st_mode):  # a device or a pipe must not be replaced by a file
             raise Unreadable("it is not a regular file")
-        return path.read_text()
+        raw = path.read_bytes()
+        return raw.decode(json.detect_encoding(raw))  # Windows PowerShell's `>` writes UTF-16.
     except FileNotFoundError:
         return ""
     except UnicodeDecodeError as error:

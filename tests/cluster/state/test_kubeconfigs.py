@@ -224,3 +224,22 @@ def test_what_has_no_context_of_the_cluster_or_is_closed_to_the_user_is_passed_o
     kubeconfigs.merge(shop, PLAIN, Path("closed"))
     monkeypatch.setattr(os, "access", lambda path, _: path.name != "closed")
     assert kubeconfigs.forget_in(shop, PLAIN, map(Path, ("folder", "longer", "closed", "missing"))) == []
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(("encoding", "end"), [("utf-16", ""), ("utf-8-sig", ""), ("utf-8", "---\r\n")])
+def test_a_merge_reads_what_kubectl_reads(tmp_path: Path, encoding: str, end: str) -> None:
+    home, spec = cluster_in(tmp_path / "c")
+    text = f"contexts:\r\n- name: prüfung\r\n  context: {{}}\r\ncurrent-context: prüfung\r\n{end}"
+    (path := tmp_path / "config").write_bytes(text.encode(encoding))
+    assert kubeconfigs.merge(home, spec, path) == "prüfung"
+    assert contexts(path) == {"prüfung", kubeconfigs.context_name(home, spec)}
+
+
+@pytest.mark.costly
+def test_a_merge_does_not_drop_a_second_document(tmp_path: Path) -> None:
+    home, spec = cluster_in(tmp_path / "c")
+    (path := tmp_path / "config").write_text(text := "kind: Config\n---\nkind: Config\n")
+    with pytest.raises(ClusterError, match="several YAML documents"):
+        kubeconfigs.merge(home, spec, path)
+    assert path.read_text() == text
