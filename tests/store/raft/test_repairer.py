@@ -317,7 +317,7 @@ def test_a_log_of_its_own_term_must_agree_with_what_a_fetched_snapshot_has_commi
     ("damaged", "later_term", "is_taken"),
     [
         pytest.param([b"<7>"], 3, True, id="its record of the committed entry is intact"),
-        pytest.param([b"<5>", b"<7>"], 3, False, id="a gap may have replaced that entry"),
+        pytest.param([b"<5>", b"<7>"], 3, True, id="the log is from a leader after the commit"),
         pytest.param([b"<5>", b"<7>"], 4, True, id="the log is from the leader of its own term"),
     ],
 )
@@ -332,6 +332,19 @@ def test_a_log_without_the_members_last_term_needs_other_proof(damaged, later_te
     member.repairer = Repairer(member.config, member.disk)
     assert member.attempt(*log_of(1, 1, later_term)) is is_taken
     assert not is_taken or member.finish() == (2, (later_term, 5), 4)
+
+
+@pytest.mark.parametrize(("later_term", "is_taken"), [(2, False), (3, True)])
+def test_a_later_election_does_not_raise_the_term_that_proves_the_commit(later_term, is_taken):
+    """The committed entry's record is damaged. The first term that is known after it is 3, and the last is 5."""
+    member = Damaged()
+    member.running.append(commit_index=6)
+    member.running.append(term=3, prevLogIdx=6, prevLogTerm=1)
+    member.running.append(term=5, prevLogIdx=6, prevLogTerm=1)
+    member.running.log.sync()
+    member.disk.corrupt(SEGMENT, member.disk.read(SEGMENT).index(b"<6>"))
+    member.repairer = Repairer(member.config, member.disk)
+    assert member.attempt(*log_of(1, 1, 1, later_term, later_term)) is is_taken
 
 
 @pytest.mark.parametrize(("terms", "commit"), [((1, 1, 1, 1), 2), ((1, 1, 2, 2, 2, 2), 7)])

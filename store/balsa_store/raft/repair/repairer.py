@@ -181,7 +181,8 @@ class Repairer:
         if salvaged.commit_term is not None:
             return any((term, index) == (salvaged.commit_term, salvaged.commit) for _, index, term in entries)
         # A leader has all that was committed up to its term.
-        return any(term >= salvaged.promises.term for _, _, term in entries)
+        committed_by = salvaged.promises.term if salvaged.committed_by is None else salvaged.committed_by
+        return any(term >= committed_by for _, _, term in entries)
 
     def _learn_from_heads(self) -> Position:
         """Take the members from the newest snapshot whose head is intact, even if its rest is not. Return its

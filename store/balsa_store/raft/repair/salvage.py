@@ -35,7 +35,8 @@ class Promises(NamedTuple):
 @dataclass(slots=True)
 class Salvage:
     """What could be read from a damaged WAL. `end` is that of the log before the damage. `last_batch` is the
-    highest number that any batch has had. `commit_term` is the term of the entry at `commit`, if it is known."""
+    highest number that any batch has had. `commit_term` is the term of the entry at `commit`, if it is known.
+    `committed_by` is a term in or before which that entry was committed."""
 
     metadata: bytes = b""
     promises: Promises | None = None
@@ -45,6 +46,7 @@ class Salvage:
     last_batch: int = 0
     pool: Pool = field(default_factory=Pool)
     commit_term: int | None = None
+    committed_by: int | None = None
     # These are the terms of the entries since the last gap, by index.
     terms: dict[int, int] = field(default_factory=dict)
 
@@ -158,6 +160,10 @@ def _replay_item(salvaged: Salvage, item: Found | Gap | Mark) -> None:
         _replay_record(salvaged, *item.record)
     if salvaged.end is not None:
         salvaged.pool.note(salvaged.end)
+    # Within a batch, a commit index may come before the term in which it was reached.
+    ends_batch = isinstance(item, Mark) or (isinstance(item, Found) and not item.remaining)
+    if ends_batch and salvaged.committed_by is None and salvaged.promises is not None:
+        salvaged.committed_by = salvaged.promises.term
 
 
 def _replay_record(salvaged: Salvage, kind: Kind, payload: bytes) -> None:
@@ -170,6 +176,7 @@ def _replay_record(salvaged: Salvage, kind: Kind, payload: bytes) -> None:
         if (commit := int.from_bytes(payload, "little")) > salvaged.commit:
             salvaged.commit = commit
             salvaged.commit_term = salvaged.terms.get(commit)
+            salvaged.committed_by = None
     elif kind is Kind.ENTRY:
         (data, index, term), previous_term = unpack_entry(payload)
         if previous_term is None:
