@@ -14,11 +14,13 @@ from typing import Any, Protocol
 
 from balsa_base.program import logs
 from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.core import pending_changes
 from balsa_store.raft.core.replica import Replica
 from balsa_store.raft.interface import Member, RaftError
 from balsa_store.raft.membership import Change, Operation
 from balsa_store.raft.network.discovery import who_is_there
 from balsa_store.raft.storage.directory import Storage
+from balsa_store.raft.storage.entry import unpack_change
 
 AWAITED_S = 5.0
 """The interval between two warnings that this member waits for others."""
@@ -56,7 +58,12 @@ class MemberChores:
         replica.greeter.on_deferred = self._begin_inquiry
 
     def start(self) -> None:
-        chores = (self._publish(), self._warn_of_missing_members(), self._remind_of_loss())
+        chores = (
+            self._publish(),
+            self._warn_of_missing_members(),
+            self._remind_of_loss(),
+            self._warn_of_unfinished_removal(),
+        )
         self._tasks = [asyncio.ensure_future(chore) for chore in chores]
 
     async def stop(self) -> None:
@@ -124,6 +131,22 @@ class MemberChores:
                 has_up_to=log.last_index,
                 had_up_to=log.wal.floor[1],
             )
+            await asyncio.sleep(AWAITED_S)
+
+    async def _warn_of_unfinished_removal(self) -> None:
+        """Warn until the first leader if the log has a removal that is not known to be committed."""
+        core = self._replica.core
+        await asyncio.sleep(AWAITED_S)
+        while not self._replica.leadership.changes:
+            for index in pending_changes.indexes(core.log, core.applied):
+                change = unpack_change(core.log.entry(index)[0])[2]
+                if change.operation is Operation.REMOVE:
+                    _log.warning(
+                        "there is no leader, and a removed member still counts for the majority, because its "
+                        "removal is not known to be committed. Start the other members. If they are gone for "
+                        "good, start this one with --force-new-cluster",
+                        member=change.member.name,
+                    )
             await asyncio.sleep(AWAITED_S)
 
     async def _publish(self) -> None:

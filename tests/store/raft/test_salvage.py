@@ -15,7 +15,7 @@ from balsa_store.raft.repair import salvage
 from balsa_store.raft.repair.pool import UNKNOWN
 from balsa_store.raft.storage import small_file, watermark
 from balsa_store.raft.storage.record import Kind, Record, pack_batch, pack_header
-from balsa_store.raft.storage.wal import segment_path
+from balsa_store.raft.storage.wal import Wal, segment_path
 from balsa_store.raft.storage.watermark import Mark
 from tests.store.raft.memory_disk import MemoryDisk
 
@@ -193,3 +193,18 @@ def test_the_term_at_the_commit_index_is_known_only_if_nothing_can_have_replaced
     batches = [OPENING, [entry(2, 1), vote(2), entry(3, 2), commit(2)], last_batch, [vote(3), entry(5, 3)]]
     found = read(f"... .... {pattern} ..", batches=batches)
     assert (found.commit, found.commit_term) == expected
+
+
+def test_a_commit_index_that_had_to_be_synced_survives_the_damage_of_the_last_record():
+    """The only member that stays of two would otherwise wait for the vote of the one that it has removed."""
+    disk = MemoryDisk()
+    wal = Wal.create(disk, DIRECTORY, b"whose", (b"", 1, 0), segment_bytes=4096)
+    wal.append((b"\0data", 2, 1))
+    wal.sync()
+    wal.set_commit(2)
+    wal.require_sync()
+    wal.sync()
+    wal.close()
+    path = segment_path(DIRECTORY, 0)
+    disk.corrupt(path, len(disk.read(path).rstrip(b"\0")) - 1)
+    assert salvage.read(disk, DIRECTORY).commit == 2

@@ -213,7 +213,11 @@ class Wal:
         self._pending.append(Record(Kind.COMMIT, _INDEX.pack(index)))
 
     def require_sync(self) -> None:
-        """Make the next `sync` write to the disk even if only the commit index has changed."""
+        """Make the next `sync` write to the disk even if only the commit index has changed.
+
+        The index is recorded twice, because no repair could fetch it for the only member that stays of two.
+        """
+        self.set_commit(self._commit)
         self._must_sync = True
 
     def sync(self) -> None:
