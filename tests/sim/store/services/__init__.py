@@ -9,6 +9,7 @@ ledger.py      the truth: every change that a member has applied, with its time
 wire.py        gRPC and the JSON gateway behind one interface
 client.py      calls with deadlines, logins and failover
 expiries.py    the rule that a deposed leader expires no lease
+lease_time.py  the rules on a lease's remaining time
 keys.py, watches.py, leases.py, lease_streams.py, locks.py, access.py, membership.py, backups.py
                each a workload with its rules
 """

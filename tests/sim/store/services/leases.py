@@ -1,6 +1,7 @@
 """Leases that are renewed, also at the last moment, and then revoked or abandoned. Their IDs are used again.
 
-A lease lasts for its TTL from when its last acknowledged renewal was sent. One that nobody renews expires.
+A lease lasts for its TTL from when its last acknowledged renewal was sent. One that nobody renews expires
+within its TTL once the faults are over.
 No member renews a lease that is gone. A member that cannot reach a quorum, such as a deposed leader, renews none.
 """
 
@@ -18,6 +19,7 @@ from tests.sim.store.services.wire import Lost, Refused
 CHECKPOINT_INTERVAL_S = 3.0
 PREFIX = b"lease/"
 _TTLS_S = (2, 3, 5, 8)
+LAST_EXPIRY_S = max(_TTLS_S) + 1.0
 _SHARES_OF_TTL = (0.2, 0.3, 0.5, 0.9, 1.0)  # after which a lease is renewed
 _MOST_ID = 2**63 - 1
 

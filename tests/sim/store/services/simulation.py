@@ -20,6 +20,7 @@ from tests.sim.store.services import (
     expiries,
     keys,
     lease_streams,
+    lease_time,
     leases,
     locks,
     membership,
@@ -39,6 +40,7 @@ _BOUNDS = {
     "SYNC_CHANGES": (4, 2000),
     "SYNC_TURN_CHANGES": (8, 8, 8000),
     "SEND_QUEUE_BYTES": (2048,),
+    "_LEASES_PER_RECORD": (2, 5000),
     "CHECKPOINT_INTERVAL_S": (leases.CHECKPOINT_INTERVAL_S,),
 }
 _SEND_BUFFER_BYTES = 8192
@@ -121,6 +123,7 @@ class Services(Simulation):
         self._operator = membership.Operator()
         client = Client(world, rng, uses_json=False)
         await access.add_root(client)
+        self._long_lease = await lease_time.LongLease.grant(client)
         await super()._play(seed, steps)
         world.faults_are_over.set()
         try:
@@ -166,9 +169,10 @@ class Services(Simulation):
         await self._until("every call ends, and every waiter is served", self._unfinished)
         client.move_on()
         await self._within("every member serves again", access.log_in_everywhere(client))
+        await self._until("an abandoned lease expires", lambda: leases.unexpired(world), leases.LAST_EXPIRY_S)
+        await self._within("every member tells a lease's time", self._long_lease.check(client))
         await self._within("every waiter is served", locks.elect_last(client))
         backup = await self._within("a backup can be taken", backups.take_last(client))
-        await self._until("an abandoned lease expires", lambda: leases.unexpired(world))
         await self._until("every watch catches up", self._lag)
         await self._within("compaction frees space", keys.free_space(client))
         await self._until("every watch catches up", self._lag)
@@ -187,8 +191,8 @@ class Services(Simulation):
     def _lag(self) -> str:
         return self._unfinished() or next(filter(None, (each.lag() for each in self._streams)), "")
 
-    async def _until(self, rule: str, what_is_left: Callable[[], str]) -> None:
-        deadline_s = now.time_s + _TIMEOUT_S
+    async def _until(self, rule: str, what_is_left: Callable[[], str], timeout_s: float = _TIMEOUT_S) -> None:
+        deadline_s = now.time_s + timeout_s
         while left := what_is_left():
             if now.time_s > deadline_s:
                 self.journal.violate(rule, left)
