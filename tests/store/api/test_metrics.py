@@ -211,10 +211,11 @@ async def test_messages_events_and_expired_leases_are_counted(tls: TlsFiles, tmp
     async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
         changes = client.watch(b"a", start_revision=1)
         await client.put(b"a", b"1", lease=(await client.lease_grant(2)).id)
-        await anext(changes)
-        await anext(changes)  # The lease has expired.
+        events = []
+        while len(events) < 2:  # The second event comes when the lease expires.
+            events += (await anext(changes)).events
         sent = await count("grpc_server_msg_sent_total", grpc_method="Watch")
-        assert sent >= 2
+        assert sent >= 3  # One response confirms the watch.
         assert await count("grpc_server_msg_received_total", grpc_method="Watch") >= 1
         await changes.close()
         assert await count("grpc_server_msg_sent_total", grpc_method="Watch") >= sent
