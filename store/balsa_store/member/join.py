@@ -1,7 +1,7 @@
 """Joins a running cluster: asks one of its members, at the client listener, for the cluster's identity and members.
 
-The member was added before (`member add`), by its peer URLs; that is how it finds itself in the list. The member
-that answers may not have applied the addition yet, and is asked again for a while. The member shows its peer
+The member was added before (`member add`), by its peer URLs; that is how it finds itself in the list. The list is
+read linearizably, because a member that lags may list an earlier member at those URLs. The member shows its peer
 certificate, which the store's CA has signed as it has the clients', or else the one in `--join-cert-file`.
 """
 
@@ -79,7 +79,7 @@ async def _ask(endpoint: str, tls: ssl.SSLContext) -> Join:
             Member(
                 member.id, member.name, tuple(member.peer_urls), tuple(member.client_urls), member.is_learner
             )
-            for member in await client.members()
+            for member in await client.members(linearizable=True)
         ]
         status = await client.status()
     return Join(status.cluster_id, members, status.raft_applied_index)

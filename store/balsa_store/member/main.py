@@ -50,7 +50,16 @@ from balsa_store.member.settings import PeerTrust
 from balsa_store.raft.config import Limits as RaftLimits
 from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.engine import RaftNode
-from balsa_store.raft.errors import Corrupted, Differs, Diverged, Foreign, Forgotten, Incomplete, StorageError
+from balsa_store.raft.errors import (
+    Corrupted,
+    Differs,
+    Diverged,
+    Foreign,
+    Forgotten,
+    Incomplete,
+    Removed,
+    StorageError,
+)
 from balsa_store.raft.network.measured import MeasuredDisk, PeerStats
 from balsa_store.raft.network.transport import PeerTransport
 from balsa_store.raft.storage import power_loss
@@ -141,6 +150,9 @@ async def _serve_or_rejoin(args: argparse.Namespace, lifecycle: Lifecycle) -> No
             raise
         rejoin.make_room(args, error)
         args.initial_cluster_state = "existing"
+    except Removed as error:
+        if not await rejoin.make_room_if_added_again(args, _peer_contexts(args)[1]):
+            raise fatal(error, settings.data_dir(args)) from error
 
 
 async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None]) -> bool:
@@ -168,7 +180,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         machine,
         disk=disk,
         version=lambda: machine.version,
-        block_files=BlockFiles(scratch, lambda: machine.store.size_bytes),
+        block_files=BlockFiles(scratch, lambda: machine.store.plain_bytes),
         answer_hash=lambda revision, is_suspected: hashes.answer(revision, is_suspected),
     )
     service = StoreService(engine, machine, leases, _limits(args))
@@ -272,9 +284,9 @@ async def _forever(work: Coroutine[Any, Any, None]) -> None:
 
 
 async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
-    """Wait until the Raft engine fails, then raise Diverged, Forgotten, or a FatalError with advice."""
+    """Wait until the Raft engine fails, then raise Diverged, Forgotten, Removed, or a FatalError with advice."""
     failure = await engine.wait_stopped()
-    if isinstance(failure, Diverged | Forgotten):
+    if isinstance(failure, Diverged | Forgotten | Removed):
         raise failure
     raise fatal(failure, settings.data_dir(args)) from failure
 

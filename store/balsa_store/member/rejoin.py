@@ -28,7 +28,7 @@ from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.join import join_context
 from balsa_store.raft.errors import Forgotten, NewerFormat, StorageError
 from balsa_store.raft.interface import Engine, RaftError, Role
-from balsa_store.raft.network.discovery import who_is_there
+from balsa_store.raft.network.discovery import expects, who_is_there
 from balsa_store.raft.storage.directory import is_unused
 from balsa_store.raft.storage.disk import OsDisk
 
@@ -48,6 +48,28 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
         raise FatalError(f"{lost}. {remedy}", status=EXIT_FORGOTTEN)
     log.warning("the data of this member is gone; it comes back as a new one", name=args.name)
     shutil.rmtree(directory / "member", ignore_errors=True)
+
+
+async def make_room_if_added_again(args: argparse.Namespace, tls: ssl.SSLContext) -> bool:
+    """Remove the unused directory of a removed member if the cluster expects a new one at its URLs, and return
+    whether it does. This needs no `--rejoin`: a member that lagged has told this one the ID of its predecessor."""
+    directory = settings.data_dir(args)
+    if args.initial_cluster_state != "existing" or not is_unused(directory, OsDisk()):
+        return False
+    try:
+        answer = await who_is_there(_other_peer_urls(args), tls)
+    except OSError:
+        return False
+    if not expects(answer, settings.initial_cluster(args)[args.name]):
+        return False
+    log.warning("this member had the ID of a removed one, and joins again with its own", name=args.name)
+    shutil.rmtree(directory / "member")
+    return True
+
+
+def _other_peer_urls(args: argparse.Namespace) -> list[str]:
+    members = settings.initial_cluster(args)
+    return [url for name, peer_urls in members.items() if name != args.name for url in peer_urls]
 
 
 def is_possible(args: argparse.Namespace) -> bool:
@@ -119,9 +141,7 @@ async def _others(args: argparse.Namespace, tls: ssl.SSLContext) -> list[str]:
     """Return the client URLs of the other members. Raises OSError."""
     if args.join_endpoints:
         return urls.split(args.join_endpoints)
-    members = settings.initial_cluster(args)
-    peers = [url for name, urls in members.items() if name != args.name for url in urls]
-    answer = await who_is_there(peers, tls)
+    answer = await who_is_there(_other_peer_urls(args), tls)
     others = [url for member in answer.members if member.name != args.name for url in member.client_urls]
     if not others:
         raise OSError("they have not begun themselves")

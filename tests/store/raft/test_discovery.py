@@ -15,7 +15,8 @@ from balsa_store.raft.network import discovery
 
 OWN, A, B = "https://127.0.0.1:3", "https://127.0.0.1:1", "https://127.0.0.1:2"
 BEFORE = Join(7, [Member(1, "a", (A,), ()), Member(2, "b", (B,), ())])
-AFTER = Join(7, [*BEFORE.members, Member(3, "", (OWN,), ())])
+AFTER = Join(7, [*BEFORE.members, Member(3, "", (OWN,), ())], 5)
+EARLIER = Join(7, [*BEFORE.members, Member(4, "", (OWN,), ())], 3)
 
 Answer = Join | Exception
 
@@ -26,10 +27,18 @@ Answer = Join | Exception
         ([AFTER], AFTER),
         ([BEFORE, AFTER], AFTER),
         ([BEFORE, OSError("refused"), BEFORE, AFTER], AFTER),
+        ([EARLIER, AFTER], AFTER),
         ([BEFORE], BEFORE),
         ([OSError("refused")], None),
     ],
-    ids=["at once", "the next one knows", "the next round", "nobody knows", "nobody answers"],
+    ids=[
+        "at once",
+        "the next one knows",
+        "the next round",
+        "the first one lags",
+        "nobody knows",
+        "nobody answers",
+    ],
 )
 async def test_asking_until_the_addition_is_known(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, answers: list[Answer], expected: Join | None

@@ -190,7 +190,7 @@ async def test_a_removed_member_refuses_clients_and_stays_until_the_others_know(
     greeter.told(9, Verdict.REMOVED)
     stop = asyncio.create_task(node.stop())
     await asyncio.sleep(engine.PARTING_S / 2)
-    with pytest.raises(Stopped, match="permanently removed"):
+    with pytest.raises(Stopped, match="removed from the cluster"):
         node.propose(b"x")
     stop.cancel()
     stop = asyncio.create_task(node.stop())

@@ -1,8 +1,8 @@
 """A member that joins a running cluster asks the others for the list of members, before it has a log of its own.
 
 It was added before (`add_member`); the answer holds the cluster's id and its own, without which nobody would greet
-it. A member that lags may not know of the addition yet, and know another under its name: then another is asked, and
-all of them again.
+it. A member that lags may not know of the addition yet, or know an earlier member at the same URLs. So all members
+are asked, the one that has applied most is believed, and they are asked again while it lacks the addition.
 """
 
 from __future__ import annotations
@@ -35,19 +35,17 @@ async def discover(config: RaftConfig) -> Join:
     why = "the initial cluster names no other member"
     lagging: Join | None = None
     for _ in range(ROUNDS):
-        for url in urls:
-            try:
-                async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
-                    join = await _ask(url, config.client_tls)
-                if _lists_us_as_unstarted(join, config):
-                    return join
-                lagging = join
-            except (OSError, EOFError, ProtocolError, ValueError) as error:
-                why = f"{url}: {str(error) or type(error).__name__}"
+        try:
+            lagging = await who_is_there(urls, config.client_tls)
+        except OSError as error:
+            why = str(error) if urls else why
+        else:
+            if expects(lagging, config.initial_members[config.name]):
+                return lagging
         await asyncio.sleep(PAUSE_S)
     if lagging is not None:
         return lagging  # no member knows this one; opening the storage reports the remedy
-    raise CannotJoin(f"no member of the cluster answers; the last was {why}")
+    raise CannotJoin(f"cannot join the cluster: {why}")
 
 
 async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
@@ -55,16 +53,17 @@ async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
 
     Raises OSError if no member answers.
     """
-    answers: list[Join] = []
-    why: Exception | None = None
-    for url in urls:
+
+    async def answer_or_failure(url: str) -> Join | str:
         try:
             async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
-                answers.append(await _ask(url, tls))
+                return await _ask(url, tls)
         except (OSError, EOFError, ProtocolError, ValueError) as error:
-            why = error
-    if not answers:
-        raise OSError(f"no other member answers: {why or 'there is none'}")
+            return f"{url}: {str(error) or type(error).__name__}"
+
+    outcomes = await asyncio.gather(*map(answer_or_failure, urls))
+    if not (answers := [outcome for outcome in outcomes if isinstance(outcome, Join)]):
+        raise OSError(f"no other member answers: {outcomes[-1] if outcomes else 'there is none'}")
     return max(answers, key=lambda answer: answer.index)
 
 
@@ -72,9 +71,9 @@ def _others(config: RaftConfig) -> list[str]:
     return [url for name, urls in config.initial_members.items() if name != config.name for url in urls]
 
 
-def _lists_us_as_unstarted(join: Join, config: RaftConfig) -> bool:
-    urls = set(config.initial_members[config.name])
-    return any(not member.started and urls == set(member.peer_urls) for member in join.members)
+def expects(join: Join, peer_urls: Sequence[str]) -> bool:
+    """Tell whether the cluster lists a member at these URLs that has yet to start."""
+    return any(not member.started and set(peer_urls) == set(member.peer_urls) for member in join.members)
 
 
 async def _ask(url: str, tls: ssl.SSLContext) -> Join:

@@ -223,9 +223,12 @@ class Greeter:
 
     def removed(self) -> Removed:
         """Return the error with which a member ends that was removed from the cluster."""
+        what = "has been permanently removed from the cluster"
+        if self._identity.joined and not self._identity.founded:  # It may have got the ID of its predecessor.
+            what = "was removed from the cluster before it had joined"
         return Removed(
-            f"member {self._member_id:x} ({self._name}) has been permanently removed from the cluster. To bring it "
-            "back, add it as a new member and start it with an empty data directory"
+            f"member {self._member_id:x} ({self._name}) {what}. To bring it back, add it as a new member and "
+            "start it with an empty data directory"
         )
 
     @property
