@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
@@ -34,6 +35,7 @@ from balsa_store.raft.network.greeting import Greeter, Verdict
 from balsa_store.raft.network.late import LateMessages
 from balsa_store.raft.network.measured import PeerStats
 from balsa_store.raft.network.peer_requests import REQUESTS, AnswerHash, PeerRequests
+from balsa_store.raft.network.repeated import RepeatedWarnings
 from balsa_store.raft.storage import origin
 
 DIAL_TIMEOUT_S = 3.0
@@ -128,7 +130,7 @@ class _Link(asyncio.Protocol):
             for body in self._reader.feed(data):
                 self._receive(decode(body))
         except ProtocolError as error:
-            _log.warning("closing a peer's connection", peer=self._peer_name(), why=str(error))
+            self.owner.refusals.warn("closing a peer's connection", peer=self._peer_name(), why=str(error))
             self.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -219,6 +221,7 @@ class PeerTransport:
         answer_hash: AnswerHash | None = None,
     ) -> None:
         self.faults = PartitionFaults()
+        self.refusals = RepeatedWarnings(_log, time.monotonic)  # A refused peer dials again at once.
         self._member_id = member_id
         self._cluster_id = cluster_id
         self._server_tls = server_tls
@@ -434,7 +437,7 @@ class PeerTransport:
     def _log_refusal_and_close(self, link: _Link) -> None:
         assert link.hello is not None
         assert link.verdict is not None
-        tell = _log.debug if link.verdict is Verdict.LATER else _log.warning
+        tell = _log.debug if link.verdict is Verdict.LATER else self.refusals.warn
         tell(
             "refusing a member",
             member=f"{link.hello['member_id']:x}",
