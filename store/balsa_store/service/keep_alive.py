@@ -15,7 +15,7 @@ from itertools import islice
 
 from balsa_store.errors import TimedOut
 from balsa_store.mvcc.errors import LeaseNotFound, RequestError
-from balsa_store.service.leader_check import checking_leader, require_leader_after_election
+from balsa_store.service.leader_check import LeaderCheck, require_leader_after_election
 from balsa_store.service.service import StoreService
 from balsa_store.state.machine import LeaseResult
 
@@ -35,30 +35,45 @@ async def renewals(
     """
     if wants_leader:
         await require_leader_after_election(service)
-    with checking_leader(service, wake, wants_leader) as check_leader:
+    # `KeepAliveOnce` opens a stream for each renewal and wants no leader, so that case sets nothing up.
+    leader = LeaderCheck.started(service, wake) if wants_leader else None
+    try:
         while not has_ended():
-            check_leader()
+            if leader is not None:
+                leader()
             wake.clear()
             if not (ids := list(islice(iter(take, None), MAX_RENEWALS_AT_ONCE))):
                 await wake.wait()
                 continue
-            if wants_leader:
+            if leader is None:
+                results, error = await _renew_batch(service, ids)
+            else:
                 await require_leader_after_election(service)
-            try:
-                if together := await check_leader.unless_failed(service.renew_together(ids)):
-                    yield together
-                    continue
-                results: list[LeaseResult] = []
-                for outcome in await check_leader.unless_failed(_renew_all(service, ids)):
-                    if isinstance(outcome, RequestError):
-                        if results:
-                            yield results
-                        raise outcome
-                    results.append(outcome)
+                results, error = await leader.unless_failed(_renew_batch(service, ids))
+            if results:
                 yield results
-            except TimedOut:
-                service.require_leader()
-                raise
+            if error is not None:
+                raise error
+    except TimedOut:
+        service.require_leader()
+        raise
+    finally:
+        if leader is not None:
+            leader.stop()
+
+
+async def _renew_batch(
+    service: StoreService, ids: list[int]
+) -> tuple[list[LeaseResult], RequestError | None]:
+    """Return the results up to the first renewal that fails, and its error. Raises RequestError if all fail."""
+    if together := await service.renew_together(ids):
+        return together, None
+    results: list[LeaseResult] = []
+    for outcome in await _renew_all(service, ids):
+        if isinstance(outcome, RequestError):
+            return results, outcome
+        results.append(outcome)
+    return results, None
 
 
 async def _renew_all(service: StoreService, ids: list[int]) -> list[LeaseResult | RequestError]:

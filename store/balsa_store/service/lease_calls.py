@@ -59,9 +59,10 @@ async def renew_together(service: Proposer, ids: list[int]) -> list[LeaseResult]
     Return None if each lease needs `renew`, because authentication is on or a member is too old.
     """
     machine = service.machine
-    if not machine.has(data_version.JOINT_RENEWALS) and machine.leases:
-        await capabilities.enable(service, data_version.JOINT_RENEWALS)
-    if machine.auth.enabled or not machine.has(data_version.JOINT_RENEWALS):
+    has_joint_renewals = machine.has(data_version.JOINT_RENEWALS) or (
+        machine.leases and await capabilities.enable(service, data_version.JOINT_RENEWALS)
+    )
+    if machine.auth.enabled or not has_joint_renewals:
         return None
     covered = service.leases.covered()
     if covered.issuperset(ids):

@@ -19,7 +19,8 @@ class Member(InstantEngine):
     """A member that starts from a snapshot, or by replaying the log that all members share."""
 
     def __init__(self, store, snapshot=None):
-        self.keeper = LeaseKeeper(lambda offset_s=1000 * len(store.members): now() + offset_s)
+        offset_s = 1000 * len(store.members)
+        self.keeper = LeaseKeeper(lambda: now() + offset_s)
         store.members.append(self)
         self.machine = StoreMachine(self.keeper)
         super().__init__(self.machine)
