@@ -89,6 +89,10 @@ class Entry:
             for index, node in enumerate(self.node.value)
         ]
 
+    def one_or_more(self) -> list[Entry]:
+        """Return the items of this YAML list, or this scalar as the only item. Raises BadFile for a mapping."""
+        return [self] if self.is_scalar else self.items()
+
     def pairs(self) -> dict[str, Entry]:
         """Return the values of this YAML mapping by key, with those that `<<` merges in. Raises BadFile if it
         is no mapping."""

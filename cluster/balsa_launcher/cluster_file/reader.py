@@ -85,9 +85,8 @@ def _read_balsa_description(top: Entry, directory: Path) -> Description:
         known[key].key: _parse_setting(known[key], entry) for key, entry in given.items() if key in known
     }
     if mounts is not None:
-        items = [mounts] if mounts.is_scalar else mounts.items()
         parse = partial(host_mounts.parse_one, directory=directory.absolute())
-        chosen["mounts"] = ",".join(str(each.parsed(parse)) for each in items)
+        chosen["mounts"] = ",".join(str(each.parsed(parse)) for each in mounts.one_or_more())
     if listed is not None:
         chosen |= nodes.read(listed, chosen.get("zones", known["zones"].default))
         chosen |= nodes.sizes(listed, chosen)
@@ -119,7 +118,7 @@ def _read_balsa_description(top: Entry, directory: Path) -> Description:
 
 def _parse_setting(setting: Setting, entry: Entry) -> Any:
     try:
-        value = setting.parse(_as_flag(setting, entry))
+        value = setting.read(_as_flag(setting, entry))
     except ValueError as error:
         entry.fail(str(error))
     if why := setting.unavailable(value):
@@ -140,14 +139,14 @@ def _as_flag(setting: Setting, entry: Entry) -> str:
 
 
 def _parse_flags(listed: Entry) -> list[str]:
-    for each in listed.items():
+    for each in listed.one_or_more():
         if not each.text().startswith("--") or " " in each.text().partition("=")[0]:
             each.fail(f"expected --FLAG or --FLAG=VALUE, not {each.text()!r}")
-    return [each.text() for each in listed.items()]
+    return [each.text() for each in listed.one_or_more()]
 
 
 def _optional_list(given: dict[str, Entry], key: str) -> list[Entry]:
-    return given[key].items() if key in given else []
+    return given[key].one_or_more() if key in given else []
 
 
 def _parse_charts(listed: list[Entry], directory: Path) -> list[Chart]:

@@ -39,7 +39,8 @@ def schema() -> Schema:
         each.name: {"description": f"{each.help} (default: {each.default})", **_setting_schema(each)}
         for each in settings.by_key().values()
     }
-    flags = _closed_object_schema(dict.fromkeys(COMPONENTS, _array_schema({**_TEXT, "pattern": "^--"})))
+    flag = {**_TEXT, "pattern": "^--"}
+    flags = _closed_object_schema(dict.fromkeys(COMPONENTS, _one_or_more(flag, flag)))
     properties = {
         "$schema": _TEXT,
         **{key: {"const": value} for key, value in reader.HEAD.items()},
@@ -52,15 +53,19 @@ def schema() -> Schema:
         "flags": {"description": "extra flags, by component", **flags},
         "images": {
             "description": "names of images to pull, paths of archives to load, and images to build",
-            **_array_schema({"anyOf": [_TEXT, _build_schema()]}),
+            **_one_or_more(_TEXT, {"anyOf": [_TEXT, _build_schema()]}),
         },
         "manifests": {
             "description": "files, directories, kustomizations and charts to apply after the start",
-            **_array_schema({"anyOf": [_TEXT, _chart_schema()]}),
+            **_one_or_more(_TEXT, {"anyOf": [_TEXT, _chart_schema()]}),
         },
     }
     head = {"$schema": "http://json-schema.org/draft-07/schema#", "title": "A Balsa cluster"}
     return head | _closed_object_schema(properties)
+
+
+def _one_or_more(scalar: Schema, item: Schema) -> Schema:
+    return {"anyOf": [scalar, _array_schema(item)]}
 
 
 def _setting_schema(setting: Setting) -> Schema:

@@ -94,6 +94,12 @@ class Setting(ABC):
     def opens_access(self, value: Any) -> bool:
         return bool(value) and value != self.default and self.opens(value)
 
+    def read(self, typed: str) -> Any:
+        """Parse a value as people type it: a list may have spaces, line breaks and a last comma. Raises
+        ValueError."""
+        items = filter(None, map(str.strip, typed.replace("\n", ",").split(",")))
+        return self.parse(",".join(items) if self.is_list else typed)
+
     def parse(self, text: str) -> Any:
         """Parse the setting's value from command-line text. Raises ValueError."""
         if self.choices and text not in (known := [str(each) for each in self.choices]):

@@ -100,7 +100,12 @@ class Parser(RedactingParser):
             self.error(f"{name}: {key} takes its value as on the command line, or a list of such values")
         action = self._option_string_actions[flag]
         # A key without a value counts as not given.
-        return [f"{flag}={_text(action, each)}" for each in values if each is not None]
+        texts = [_text(action, each) for each in values if each is not None]
+        if texts and isinstance(
+            action, argparse._StoreAction
+        ):  # Of its repetitions, only the last would count.
+            texts = [",".join(texts)]
+        return [f"{flag}={text}" for text in texts]
 
 
 def parse_bool(text: str) -> bool:

@@ -101,7 +101,7 @@ def test_values_stay_as_they_were_typed(read, text, chosen):
         ("nodes: [{count: 100}, {}]", "nodes[1]: a cluster has at most 100 nodes"),
         ("flags: {api-server: []}", "line 1: flags.api-server: unknown key; did you mean apiserver?"),
         ("flags: {store: [v=4]}", "flags.store[0]: expected --FLAG"),
-        ("images: nginx", "line 1: images: expected a list"),
+        ("images: {a: b}", "line 1: images: expected a list"),
         ("images: [Nginx]", "images[0]: 'Nginx' is neither the name of an image"),
         ("manifests: [nowhere]", "manifests[0]: there is no file"),
         ("service-cidr: 172.30.0.0/16", "service-cidr: '172.30.0.0/16' overlaps 172.30.0.0/24"),
@@ -309,3 +309,15 @@ def test_each_of_many_ports_is_parsed_a_few_times(read, monkeypatch):
 def test_what_other_tools_take_gets_a_hint(read, text, hint):
     with pytest.raises(BadFile, match=hint):
         read(text)
+
+
+@pytest.mark.parametrize("typed", ["a, b", "a,b,", ">\n  a,\n  b\n", "|\n  a\n  b\n", "[a, b]"])
+@pytest.mark.parametrize("key", ["zones", "tls-san", "store-for-pods"])
+def test_a_list_as_people_type_it(read, key, typed):
+    assert read(f"{key}: {typed}").chosen[key.replace("-", "_")] == "a,b"
+
+
+def test_one_value_stands_for_a_list_of_one(read):
+    short = "images: nginx\nmanifests: k8s\nflags: {store: --v=4}"
+    assert read(short) == read("images: [nginx]\nmanifests: [k8s]\nflags: {store: [--v=4]}")
+    jsonschema.validate(yaml.safe_load(short), schema.schema())

@@ -135,3 +135,13 @@ def test_more_files_may_be_open_than_a_shell_allows() -> None:
         assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(process.OPEN_FILES, before[1]), before[1])
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+def test_a_list_in_the_file_loses_no_item(tmp_path) -> None:
+    (tmp_path / "c.yaml").write_text("urls: [a, b]\nlabel: [a, b]")
+    lists = Parser("a", "")
+    lists.add_argument("--urls")
+    lists.add_argument("--label", action="append")
+    args = lists.parse(["--config", str(tmp_path / "c.yaml")])
+    assert args.urls == "a,b"
+    assert args.label == ["a", "b"]

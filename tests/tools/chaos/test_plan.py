@@ -122,7 +122,8 @@ def test_nonsense_is_refused(line: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["", "[", "fault: []", "faults: kill", "seed: [1]", "faults: [{kind: pod-kill, count: 2}]", "\0"]
+    "text",
+    ["", "[", "fault: []", "faults: [[kill]]", "seed: [1]", "faults: [{kind: pod-kill, count: 2}]", "\0"],
 )
 def test_a_bad_file_gets_one_line(text: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "plan.yaml").write_text(text)

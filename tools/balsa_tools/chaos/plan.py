@@ -80,7 +80,7 @@ def of(settings: Settings) -> Plan:
             *map(checks.parse_invariant, listed["invariants"]),
         ],
         limits={name: words.number(f"the limit of {name}", most, 0, MAX_COUNT) for name, _, most in limits},
-        spare=frozenset(listed["spare"]),
+        spare=frozenset(" ".join(listed["spare"]).replace(",", " ").split()),
         store_compaction=words.choice(
             "store-compaction", given["store-compaction"], ("auto", "always", "never")
         ),
@@ -169,13 +169,15 @@ def settings_of(document: Any) -> Settings:
     settings = Settings()
     for key, value in document.items():
         if words.choice("a key of a plan", key, [*SINGLE, *REPEATED]) in SINGLE:
-            settings.single[key] = _as_text(key, value)
+            is_argv = key == "command" and isinstance(value, list)
+            settings.single[key] = (
+                shlex.join(_as_text(key, word) for word in value) if is_argv else _as_text(key, value)
+            )
         elif key == "limits" and isinstance(value, dict):
             settings.repeated[key] = [f"{name}={_as_text(key, most)}" for name, most in value.items()]
-        elif isinstance(value, list):
-            settings.repeated[key] = [_line(key, each) for each in value]
-        else:
-            raise BadPlan(f"{key} must be a {'mapping' if key == 'limits' else 'list'}")
+        elif value is not None:  # A list whose items are all commented out is None.
+            items = value if isinstance(value, list) else [value]
+            settings.repeated[key] = [_line(key, item) for item in items]
     return settings
 
 
