@@ -58,3 +58,19 @@ def test_a_refusal_names_the_configuration_file_that_has_the_value(check, tmp_pa
 def test_the_advice_on_ports_mentions_store_only_in_other_clusters(check, settings, advice):
     with pytest.raises(ClusterError, match=advice):
         check(spec_file.create(**settings), "--listen-client-fd=3")
+
+
+def test_the_flags_of_etcd_are_judged_as_a_member_judges_them(check):
+    check(spec_file.create(stores=1), "--max-wals=5")
+    with pytest.raises(ClusterError, match="--auth-token is refused"):
+        check(spec_file.create(stores=1), "--auth-token=jwt")
+
+
+def test_a_cluster_opens_no_port_of_its_store_without_certificates(check):
+    spec = spec_file.create(stores=1)
+    served = f"https://127.0.0.1:{spec.ports['store-1/client']}"
+    with pytest.raises(ClusterError, match="plain HTTP only on loopback"):
+        check(spec, f"--listen-client-urls={served},http://0.0.0.0:4001")
+    no_files = ("--peer-cert-file=", "--peer-key-file=", "--peer-trusted-ca-file=")
+    with pytest.raises(ClusterError, match="need their peer certificates"):
+        check(spec, "--peer-auto-tls", *no_files)
