@@ -42,6 +42,7 @@ class BadBlock(Http2Error):
 
 class HpackDecoder:
     def __init__(self, max_list_bytes: int, limit_bytes: int = TABLE_BYTES) -> None:
+        self.changes = 0  # counts the table's changes; between two, equal blocks decode to equal fields
         self._entries: deque[Field] = deque()
         self.size_bytes = 0
         self.limit_bytes = limit_bytes
@@ -100,6 +101,7 @@ class HpackDecoder:
         return (name, value), position
 
     def _add(self, field: Field) -> None:
+        self.changes += 1
         self._entries.appendleft(field)
         self.size_bytes += _entry_bytes(field)
         self._evict()
@@ -107,6 +109,7 @@ class HpackDecoder:
     def _resize(self, limit_bytes: int) -> None:
         if limit_bytes > TABLE_BYTES:
             raise BadBlock("the table would be larger than allowed")
+        self.changes += 1
         self.limit_bytes = limit_bytes
         self._evict()
 
