@@ -2,7 +2,8 @@
 
     file = bbolt database, sha256 of it
 
-A database is a multiple of 512 bytes long, which is how `etcdctl` tells that the checksum is there.
+A database is a multiple of 512 bytes long, which is how `etcdctl` tells that the checksum is there. The functions
+that read a file also accept the database alone, as etcd keeps it in `member/snap/db`.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import errno
 import hashlib
 from collections.abc import Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from balsa_base.program import durability
@@ -112,64 +113,77 @@ def _may_be_better(old: Path, new: Path, is_new_committed: bool) -> bool:
     if not (old.is_file() and old.stat().st_size):
         return False
     try:
+        check(old)
         if not is_new_committed and last_entry(old) > last_entry(new):
             return True
-        return load(old).store.revision > load(new).store.revision
+        return revision(old) > revision(new)
     except (BadSnapshot, OSError):
         return True
 
 
 def check(path: Path) -> str:
     """Verify a snapshot file's checksum, and return it in hex. Raises BadSnapshot."""
-    digest = hashlib.sha256()
     size = path.stat().st_size
-    if size % ALIGNMENT_BYTES != digest.digest_size:
+    if size % ALIGNMENT_BYTES != DIGEST_BYTES:
         raise BadSnapshot(f"{path}: {size} bytes cannot be a snapshot and its checksum")
+    computed = checksum(path)
     with path.open("rb") as file:
-        remaining = size - digest.digest_size
-        while remaining:
-            data = file.read(min(READ_BYTES, remaining))
-            digest.update(data)
-            remaining -= len(data)
-        if file.read() != digest.digest():
+        file.seek(size - DIGEST_BYTES)
+        if file.read().hex() != computed:
             raise BadSnapshot(f"{path}: the contents do not match the checksum")
+    return computed
+
+
+def checksum(path: Path) -> str:
+    """Compute the checksum of a snapshot file's database, in hex."""
+    digest = hashlib.sha256()
+    with path.open("rb") as file:
+        for remaining in range(_database_bytes(path), 0, -READ_BYTES):
+            digest.update(file.read(min(READ_BYTES, remaining)))
     return digest.hexdigest()
 
 
 def load(path: Path) -> StoreMachine:
-    """Load a state machine from a snapshot file whose checksum has been verified. Raises BadSnapshot."""
-    try:
-        with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
-            return etcd_restore.restore(reader)
-    except (BadFile, Damaged) as error:
-        raise BadSnapshot(f"{path}: {error}") from error
+    """Load a state machine from a snapshot file, without verifying its checksum. Raises BadSnapshot."""
+    with _reading(path) as reader:
+        return etcd_restore.restore(reader)
+
+
+def revision(path: Path) -> int:
+    """Return a snapshot file's revision, without loading its keys. Raises BadSnapshot."""
+    with _reading(path) as reader:
+        return etcd_restore.last_revision(reader)
 
 
 def accounts(path: Path) -> AuthState:
-    """Read the users and roles from a snapshot file whose checksum has been verified. Raises BadSnapshot."""
-    try:
-        with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
-            return etcd_restore.accounts(reader)
-    except (BadFile, Damaged) as error:
-        raise BadSnapshot(f"{path}: {error}") from error
+    """Read the users and roles from a snapshot file, without verifying its checksum. Raises BadSnapshot."""
+    with _reading(path) as reader:
+        return etcd_restore.accounts(reader)
 
 
 def last_entry(path: Path) -> tuple[int, int]:
     """Return the term and index of the last log entry that a snapshot file includes, or 0 for what it does not
     say. Of two files of one cluster, the one with the greater pair is more up to date. Raises BadSnapshot.
     """
-    try:
-        with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
-            meta = dict(reader.entries(b"meta"))
-    except BadFile as error:
-        raise BadSnapshot(f"{path}: {error}") from error
+    with _reading(path) as reader:
+        meta = dict(reader.entries(b"meta"))
     return int.from_bytes(meta.get(b"term", b"")), int.from_bytes(meta.get(b"consistent_index", b""))
 
 
 def entries(path: Path) -> int:
     """Count the entries of all buckets, as `etcdctl snapshot status` does. Raises BadSnapshot."""
+    with _reading(path) as reader:
+        return sum(1 for bucket in reader.buckets for _ in reader.entries(bucket))
+
+
+@contextmanager
+def _reading(path: Path) -> Iterator[Reader]:
     try:
-        with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
-            return sum(1 for bucket in reader.buckets for _ in reader.entries(bucket))
-    except BadFile as error:
+        with Reader(path, _database_bytes(path)) as reader:
+            yield reader
+    except (BadFile, Damaged) as error:
         raise BadSnapshot(f"{path}: {error}") from error
+
+
+def _database_bytes(path: Path) -> int:
+    return path.stat().st_size // ALIGNMENT_BYTES * ALIGNMENT_BYTES

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from balsa_base.program import go_flags
 from balsa_base.program.process import FatalError
-from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
+from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file, sources
 from balsa_store.cli import credentials, snapshot_download
 from balsa_store.client import etcdctl_flags
 from balsa_store.member import settings
@@ -66,17 +66,23 @@ def _parser() -> argparse.ArgumentParser:
     status = commands.add_parser(
         "status", help="check a snapshot; print its checksum, revision, record count and size"
     )
-    status.add_argument("file", type=Path, help="path of the snapshot")
     status.set_defaults(command=_status)
     verify = commands.add_parser("verify", help="the same as status")
-    verify.add_argument("file", type=Path, help="path of the snapshot")
     verify.set_defaults(command=_status)
     for command in (status, verify):
         command.add_argument(
             "--last-entry", action="store_true", help="also print the term and index of its last log entry"
         )
     restore = commands.add_parser("restore", help="create the data directory of a member of a new cluster")
-    restore.add_argument("file", type=Path, help="path of the snapshot")
+    for command in (status, verify, restore):
+        command.add_argument(
+            "file", type=Path, help="path of the snapshot, which may be compressed; - reads standard input"
+        )
+        command.add_argument(
+            "--skip-hash-check",
+            action="store_true",
+            help="accept a file with no checksum, such as a copy of etcd's member/snap/db, or with a wrong one",
+        )
     restore.add_argument("--name", default="default", help="name of the member")
     restore.add_argument("--data-dir", help="directory to create; default <name>.balsa")
     restore.add_argument(
@@ -130,19 +136,19 @@ def _download(args: argparse.Namespace) -> Iterator[bytes]:
 
 
 def _status(args: argparse.Namespace) -> None:
-    checksum = snapshot_file.check(args.file)
-    revision = snapshot_file.load(args.file).store.revision
-    print(f"{checksum[:8]}, {revision}, {snapshot_file.entries(args.file)}, {args.file.stat().st_size}")
-    if args.last_entry:
-        term, index = snapshot_file.last_entry(args.file)
-        print(f"The snapshot's last entry has term {term} and index {index}")
+    with sources.verified(args.file, args.skip_hash_check) as (path, checksum):
+        revision = snapshot_file.load(path).store.revision
+        print(f"{checksum[:8]}, {revision}, {snapshot_file.entries(path)}, {path.stat().st_size}")
+        if args.last_entry:
+            term, index = snapshot_file.last_entry(path)
+            print(f"The snapshot's last entry has term {term} and index {index}")
 
 
 def _restore(args: argparse.Namespace) -> None:
     if not 0 <= args.bump_revision <= _MAX_BUMP or bool(args.bump_revision) != args.mark_compacted:
         raise FatalError(f"give --mark-compacted together with a --bump-revision from 1 to {_MAX_BUMP}")
-    checksum = snapshot_file.check(args.file)
-    machine = snapshot_file.load(args.file)
+    with sources.verified(args.file, args.skip_hash_check) as (path, checksum):
+        machine = snapshot_file.load(path)
     if args.bump_revision:
         etcd_restore.bump_revision(machine, args.bump_revision)
     directory = settings.data_dir(args)

@@ -20,7 +20,7 @@ from balsa_launcher.lifecycle.changes import ChangeRequest
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import pki, spec_file
 from balsa_store.auth.messages import AuthState
-from balsa_store.backup import new_members, snapshot_file
+from balsa_store.backup import new_members, snapshot_file, sources
 from balsa_store.cli import snapshot_command
 from balsa_store.mvcc.messages import Record
 from balsa_store.raft.membership import Membership
@@ -266,9 +266,10 @@ def test_a_key_whose_lease_is_missing_is_not_restored(backup, monkeypatch):
 
 def test_a_pipe_is_not_read_to_see_whether_it_is_a_backup(backup):
     output, source = os.pipe()
-    with os.fdopen(output, "rb"), os.fdopen(source, "wb", buffering=0) as pipe:
-        pipe.write(backup({}).read_bytes()[:4096])
-        assert not backup_file.is_one(Path(f"/dev/fd/{output}"))
+    with os.fdopen(output, "rb") as reader, os.fdopen(source, "wb", buffering=0) as pipe:
+        pipe.write(head := backup({}).read_bytes()[:4096])
+        assert sources.is_backup(Path(f"/dev/fd/{output}"))
+        assert reader.read1() == head
 
 
 def test_a_prefix_is_refused_for_a_backup_without_objects(home, backup):

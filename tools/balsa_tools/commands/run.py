@@ -77,7 +77,7 @@ def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tup
     try:
         began = time.monotonic()
         with contextlib.redirect_stdout(sys.stderr):
-            request = start.with_saved(request, home, args.saved)
+            request = start.with_saved(request, home, args.saved, args.skip_hash_check)
             owner.choose(home, os.getpid())
             start.start(home, request, described, exec_=args.exec, wait_s=args.wait)
             say(f"the cluster is ready after {time.monotonic() - began:.1f} s")

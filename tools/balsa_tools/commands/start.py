@@ -47,6 +47,8 @@ def arguments(parser: _ActionsContainer) -> None:
         "create a cluster from a file written by `balsa save`, or from a backup of Balsa's store or of etcd"
     )
     add("--from", dest="saved", help=text)
+    text = "with --from: accept a backup with no checksum, such as etcd's member/snap/db, or with a wrong one"
+    parser.add_argument("--skip-hash-check", action="store_true", help=text)
     text = "how long to wait for the file's workloads to become ready; 0s does not wait (default: 5m)"
     parser.add_argument("--wait", type=parse_duration, default=WAIT_S, metavar="DURATION", help=text)
 
@@ -76,20 +78,25 @@ def merged(described: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, 
     return {**described, **typed, **({"flags": flags} if flags else {})}
 
 
-def with_saved(wish: ChangeRequest, home: Home, saved: Path | None) -> ChangeRequest:
+def with_saved(
+    wish: ChangeRequest, home: Home, saved: Path | None, skip_hash_check: bool = False
+) -> ChangeRequest:
     """Validate the file of a saved cluster or a store backup, if one is given, and return the change request with
     its settings added. Raises ClusterError.
     """
     if saved is None:
+        if skip_hash_check:
+            raise ClusterError("--skip-hash-check needs --from with a backup of a store")
         return wish
     from balsa_tools.saved import file, load
 
     with Progress(sys.stdout, time.monotonic(), as_typed).during("checking the file"):
         if not file.is_one(saved):
-            from balsa_tools.saved import backup, restore  # a saved cluster does without these slow imports
+            from balsa_store.backup import sources  # a saved cluster does without these slow imports
+            from balsa_tools.saved import restore
 
-            if backup.is_one(saved):
-                return restore.request(saved, home, wish)
+            if sources.is_backup(saved):
+                return restore.request(saved, home, wish, skip_hash_check)
         checked = file.read(saved)
     return dataclasses.replace(load.request(checked, home, wish), source=str(checked.path))
 

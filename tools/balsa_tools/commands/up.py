@@ -240,7 +240,7 @@ def _start(
         return status
     replace_store = _store_replacement(args, home, request)
     if replace_store is None:
-        request = start.with_saved(request, home, args.saved)
+        request = start.with_saved(request, home, args.saved, args.skip_hash_check)
     request, of_removed = removed_settings.with_resets(home, described, request)
     if args.dry_run:
         replacement = [f"would replace the store with {args.saved}"] if replace_store else []
@@ -334,12 +334,20 @@ def _store_replacement(
     Raises ClusterError if that store must not be replaced."""
     if args.saved is None or not layout.holds_cluster(home):
         return None
-    from balsa_tools.saved import backup, restore
+    from balsa_store.backup import sources
+    from balsa_tools.saved import restore
 
-    if not backup.is_one(args.saved):
+    if not sources.is_backup(args.saved):
         return None
     restore.check_in_place(home, args.saved, request, may_replace=args.cluster_reset)
-    return partial(restore.in_place, home, args.saved, request, may_replace=args.cluster_reset)
+    return partial(
+        restore.in_place,
+        home,
+        args.saved,
+        request,
+        may_replace=args.cluster_reset,
+        skip_hash_check=args.skip_hash_check,
+    )
 
 
 def _print_store_access(home: Home) -> None:
@@ -498,6 +506,6 @@ def _resettable(text: str) -> str:
 
 def _parse_setting_argument(setting: Setting, text: str) -> Any:
     try:
-        return setting.parse(text)
+        return setting.read(text)
     except ValueError as error:
         raise ArgumentTypeError(str(error)) from None

@@ -30,8 +30,7 @@ from balsa_launcher.lifecycle.own_data import OwnData
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import relocation
 from balsa_launcher.wording import counted, join_with_and, some
-from balsa_store.backup import snapshot_file
-from balsa_store.bbolt.pages import META_BYTES, BadFile, Meta
+from balsa_store.backup import snapshot_file, sources
 from balsa_store.lease.table import Lease
 from balsa_store.mvcc.index import TO_THE_END
 from balsa_store.state.machine import StoreMachine
@@ -64,20 +63,11 @@ class Backup:
         return {_current_key(keys.ROOT + each.key.removeprefix(root)): each.value for each in found}
 
 
-def is_one(path: Path) -> bool:
-    """Tell whether a file begins as a store backup does."""
-    with suppress(OSError, BadFile):
-        if path.is_file():
-            with path.open("rb") as source:
-                return bool(Meta.unpack(source.read(META_BYTES)))
-    return False
-
-
-def read(path: Path, prefix: str = "") -> Backup:
+def read(path: Path, prefix: str = "", skip_hash_check: bool = False) -> Backup:
     """Verify and read a backup. `prefix` chooses one of several clusters in it. Raises ClusterError."""
     try:
-        snapshot_file.check(path)
-        machine = snapshot_file.load(path)
+        with sources.verified(path, skip_hash_check) as (plain, _):
+            machine = snapshot_file.load(plain)
     except snapshot_file.BadSnapshot as error:
         raise file.BadFile(f"cannot restore the backup {error}; nothing was changed") from error
     except OSError as error:

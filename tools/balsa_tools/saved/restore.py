@@ -23,12 +23,12 @@ from balsa_launcher.supervisor import store_members
 from balsa_tools.saved import backup, load
 
 
-def request(path: Path, home: Home, wish: ChangeRequest) -> ChangeRequest:
+def request(path: Path, home: Home, wish: ChangeRequest, skip_hash_check: bool = False) -> ChangeRequest:
     """Return the request of `balsa up --from BACKUP` for a new cluster, with the settings that the backup implies,
     and with a callback that writes the store. Raises ClusterError."""
     load.require_new_cluster(home, wish)
     typed = dict(wish.chosen)
-    found = backup.read(path, typed.pop("etcd_prefix", ""))
+    found = backup.read(path, typed.pop("etcd_prefix", ""), skip_hash_check)
     wish = dataclasses.replace(wish, chosen=typed)
 
     def fill(spec: ClusterSpec, progress: Progress) -> None:
@@ -77,12 +77,20 @@ def check_in_place(home: Home, path: Path, wish: ChangeRequest, *, may_replace: 
     return spec
 
 
-def in_place(home: Home, path: Path, wish: ChangeRequest, progress: Progress, *, may_replace: bool) -> None:
+def in_place(
+    home: Home,
+    path: Path,
+    wish: ChangeRequest,
+    progress: Progress,
+    *,
+    may_replace: bool,
+    skip_hash_check: bool = False,
+) -> None:
     """Replace the store of an existing cluster with a backup, and leave the cluster stopped. Its certificates,
     settings and volumes stay. Raises ClusterError."""
     wanted = check_in_place(home, path, wish, may_replace=may_replace)
     with progress.during("checking the file"):
-        found = backup.read(path)
+        found = backup.read(path, skip_hash_check=skip_hash_check)
     if not wanted.is_store_only:
         _require_one_cluster(found)
     machine = backup.state_for(found, home, wanted, found.content.revision, progress)

@@ -1,0 +1,103 @@
+"""`balsa store snapshot restore` reads a backup in the forms in which people keep one, or says what to do."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import lzma
+import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+import zstandard
+
+from balsa_store.backup import etcd_restore, recovery, snapshot_file, sources
+from balsa_store.cli import main
+from tests.store.backup.test_backup_edges import STATUS
+
+WHOLE = b"".join(snapshot_file.of_state(etcd_restore.of_values({b"colour": b"green"}, 1), STATUS))
+DATABASE = WHOLE[:-32]
+
+
+@pytest.fixture(autouse=True)
+def in_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def restored(*words: str) -> bytes:
+    assert main.main(["snapshot", "restore", *words, "--data-dir=new"]) == 0
+    machine, _, _ = recovery.load(Path("new"), False)
+    return machine.store.index.current(b"colour").value
+
+
+def refusal(capsys: pytest.CaptureFixture[str], *words: str) -> str:
+    assert main.main(["snapshot", "restore", *words, "--data-dir=refused"]) == 1
+    assert not Path("refused").exists()
+    return capsys.readouterr().err
+
+
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, bz2.compress, lzma.compress, zstandard.compress])
+def test_a_compressed_snapshot_is_unpacked(compress) -> None:
+    Path("backup").write_bytes(compress(WHOLE))
+    assert sources.is_backup(Path("backup"))
+    assert restored("backup") == b"green"
+
+
+def test_a_pipe_is_read_to_its_end() -> None:
+    os.mkfifo("pipe")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(Path("pipe").write_bytes, gzip.compress(WHOLE))
+        assert restored("pipe") == b"green"
+
+
+@pytest.mark.parametrize(
+    ("data", "complaint"),
+    [
+        (DATABASE, "can lack the last writes. To use it, add --skip-hash-check"),
+        (gzip.compress(DATABASE), "backup: it has no checksum"),
+        (DATABASE + bytes(32), "backup: the contents do not match the checksum"),
+    ],
+    ids=["a copy of the database", "a compressed copy", "a wrong checksum"],
+)
+def test_a_file_without_a_valid_checksum_needs_the_flag(capsys, data: bytes, complaint: str) -> None:
+    Path("backup").write_bytes(data)
+    assert complaint in refusal(capsys, "backup")
+    assert restored("backup", "--skip-hash-check") == b"green"
+
+
+@pytest.mark.parametrize(
+    ("data", "complaint"),
+    [
+        (DATABASE[:-4096], "backup: there is no page"),
+        (gzip.compress(WHOLE)[:-20], "backup: cannot unpack it"),
+    ],
+    ids=["plain", "compressed"],
+)
+def test_a_file_that_is_cut_off_is_refused_with_the_flag_too(capsys, data: bytes, complaint: str) -> None:
+    Path("backup").write_bytes(data)
+    assert complaint in refusal(capsys, "backup", "--skip-hash-check")
+
+
+def test_the_advice_on_a_data_directory_of_etcd_works(capsys) -> None:
+    Path("old/member/snap").mkdir(parents=True)
+    Path("old/member/snap/db").write_bytes(DATABASE)
+    assert "name the file old/member/snap/db and add --skip-hash-check" in refusal(capsys, "old")
+    assert restored("old/member/snap/db", "--skip-hash-check") == b"green"
+
+
+def test_the_advice_on_a_data_directory_of_a_member_works(capsys) -> None:
+    Path("backup").write_bytes(WHOLE)
+    restored("backup")
+    Path("new").rename("old")
+    assert "`balsa store snapshot save backup.db --data-dir old`" in refusal(capsys, "old")
+    assert main.main(["snapshot", "save", "backup.db", "--data-dir", "old"]) == 0
+    assert restored("backup.db") == b"green"
+
+
+@pytest.mark.parametrize("kind", ["zip", "tar", "gztar"])
+def test_an_archive_must_be_extracted(capsys, kind: str) -> None:
+    Path("folder").mkdir()
+    Path("folder/backup").write_bytes(WHOLE)
+    assert "it is an archive. Extract it" in refusal(capsys, shutil.make_archive("archive", kind, "folder"))
