@@ -29,6 +29,9 @@ NAMES = ("m1", "m2", "m3")
 PROGRAMS = {"etcd": ["etcd", "--log-level=error"], "balsa": [sys.executable, "-m", "balsa_store.member"]}
 START_TIMEOUT_S = 60.0
 PER_TRANSACTION = 100
+_IDLE_CHECK_S = 1.2  # Balsa may begin a snapshot up to a second after the last write.
+_IDLE_SHARE = 0.1  # Stores that use less of a core have finished their background work.
+_IDLE_TIMEOUT_S = 20.0
 
 
 class Cluster:
@@ -171,6 +174,16 @@ class Cluster:
     async def stop(self) -> None:
         for number in self.live():
             await self.kill(number)
+
+
+async def until_idle(clusters: Mapping[str, Cluster]) -> None:
+    """Wait for the background work that a load has left, which would otherwise slow the next store's turn."""
+    deadline = time.monotonic() + _IDLE_TIMEOUT_S
+    while time.monotonic() < deadline:
+        before_s = sum(cluster.cpu_s() for cluster in clusters.values())
+        await asyncio.sleep(_IDLE_CHECK_S)
+        if sum(cluster.cpu_s() for cluster in clusters.values()) - before_s < _IDLE_SHARE * _IDLE_CHECK_S:
+            return
 
 
 @asynccontextmanager

@@ -22,7 +22,7 @@ import uvloop
 
 from balsa_launcher.home import HOME_VARIABLE
 from bench import versions
-from bench.store.clusters import NAMES, PROGRAMS, Cluster, running
+from bench.store.clusters import NAMES, PROGRAMS, Cluster, running, until_idle
 from bench.versions import BASELINE, ROOT
 from tests.peers import go_programs
 
@@ -185,8 +185,9 @@ async def _requests(
         for kind, cluster in clusters.items():
             first = (leaders[kind] + turn) % len(NAMES)
             for flags in loads:
-                await asyncio.sleep(rest_s)
                 found[kind] = (await load(cluster, first, *common.split(), *flags.split()))[figure]
+                is_writing = flags.startswith(("--work=put", "--work=txn"))
+                await (until_idle(clusters) if is_writing else asyncio.sleep(rest_s))
         return found
 
     figures = {}

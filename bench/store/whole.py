@@ -28,7 +28,7 @@ from balsa_tools.bench.grpc import GrpcClient
 from balsa_tools.bench.http1 import HttpClient
 from bench import sizes
 from bench.store import go_client
-from bench.store.clusters import NAMES, Cluster, running
+from bench.store.clusters import NAMES, Cluster, running, until_idle
 from tests.peers import go_programs
 
 _KEYS = sizes.scaled(10_000) * 100
@@ -38,9 +38,6 @@ _LOAD_S = 2
 _COMMANDS = 15  # in each round
 _GATEWAY_CLIENTS = 32
 _SMALL_PUT_INTERVAL_S = 0.005
-_IDLE_CHECK_S = 0.5
-_IDLE_SHARE = 0.1  # A store that uses less of a core has finished its background work.
-_IDLE_TIMEOUT_S = 20.0
 _USER = "--user=bench:secret"
 _ETCDUTL = os.environ.get("BENCH_ETCDUTL", "etcdutl")
 _BALSA = str(Path(sys.executable).with_name("balsa"))
@@ -90,7 +87,7 @@ class _Table:
         for turn in range(rounds):
             figures = {}
             for kind, cluster in clusters.items():
-                await _until_idle(clusters)
+                await until_idle(clusters)
                 figures[kind] = await measure(kind, cluster, turn)
             turns.append(figures)
         for number, row in enumerate(rows):
@@ -270,16 +267,6 @@ def _snapshot(cluster: Cluster) -> Path:
 
 def _reach(cluster: Cluster, number: int) -> list[str]:
     return go_programs.client_flags([cluster.urls[number]], cluster.pki)
-
-
-async def _until_idle(clusters: Mapping[str, Cluster]) -> None:
-    """Wait for the background work that the previous measurement has left, such as a snapshot."""
-    deadline = time.monotonic() + _IDLE_TIMEOUT_S
-    while time.monotonic() < deadline:
-        before_s = sum(cluster.cpu_s() for cluster in clusters.values())
-        await asyncio.sleep(_IDLE_CHECK_S)
-        if sum(cluster.cpu_s() for cluster in clusters.values()) - before_s < _IDLE_SHARE * _IDLE_CHECK_S:
-            return
 
 
 async def _call(*command: str) -> None:

@@ -1,10 +1,11 @@
 """A member's background jobs, which run beside its turns (`turns`): writing snapshots, and installing those that
 the leader sent.
 
-One job at a time. A snapshot is written a piece at a time, the file work in a thread, no faster than a stated rate
-unless the log grows so fast that it must be. One that came is loaded a piece at a time beside the state that still
-serves. Turns, and so heartbeats and answers, go on meanwhile; only the last step of either job, and each piece of
-the log that is forgotten then, needs a moment between two turns.
+One job at a time. A snapshot is written a piece at a time, the file work in a thread, at full speed while the log
+rests. While the log grows, the snapshot keeps to a stated rate, unless the log grows so fast that it must hurry.
+One that came is loaded a piece at a time beside the state that still serves. Turns, and so heartbeats and answers,
+go on meanwhile; only the last step of either job, and each piece of the log that is forgotten then, needs a moment
+between two turns.
 When there is nothing else to do, the files are scrubbed.
 
 An error ends the member, as one in a turn does. A snapshot of its own that does not fit on the disk is not fatal,
@@ -41,6 +42,7 @@ NO_ROOM_PAUSE_S = 30.0
 """After a snapshot that did not fit, the next waits so long, or until the disk is no longer low."""
 
 _FREE_SPACE_INTERVAL_S = 0.1
+_COUNT_INTERVAL_S = 0.5
 _HURRIED_SLICE_S = 0.01
 _SLICE_BYTES = 4 * 1024 * 1024
 """A snapshot that lags takes so much of the loop at a time, which slows the writes that it must keep up with."""
@@ -56,6 +58,12 @@ _T = TypeVar("_T")
 class _ClosableView(Protocol):
     def close(self) -> None:
         """Release a view whose chunks may not have been read to their end."""
+
+
+@runtime_checkable
+class _CountingMachine(Protocol):
+    def count_changes(self) -> tuple[int, int]:
+        """Return a count of changes, which only a restore resets, and about how many records a snapshot has."""
 
 
 class Background:
@@ -79,6 +87,9 @@ class Background:
         self._snapshot_not_before = self._measured_at = 0.0
         self._scrubbed_at = time.monotonic()
         self._scrub_steps = scrub_steps
+        self._counts = machine.count_changes if isinstance(machine, _CountingMachine) else lambda: (0, 0)
+        self._changes_at_snapshot, _ = self._counts()
+        self._counted_at = time.monotonic()
 
     def look(self) -> None:
         """Start the background job that is due, unless one is running: install or write a snapshot, remove
@@ -87,6 +98,8 @@ class Background:
             self._measure_free_space()
         if self._job is not None:
             return
+        if time.monotonic() >= self._counted_at + _COUNT_INTERVAL_S:
+            self._count_changes()
         if self._replica.installer.received is not None:
             self._start_job(self._install_snapshot())
         elif self._replica.compaction.has_segments_to_spare:
@@ -113,6 +126,11 @@ class Background:
         if was_low and not compaction.is_disk_low:
             self._snapshot_not_before = 0.0
 
+    def _count_changes(self) -> None:
+        self._counted_at = time.monotonic()
+        changes, records = self._counts()
+        self._replica.compaction.note_changes(changes - self._changes_at_snapshot, records)
+
     def _start_job(self, job: Coroutine[Any, Any, None]) -> None:
         self._job = asyncio.get_running_loop().create_task(self._run_reporting_failure(job))
         self._job.add_done_callback(lambda _: job.close())  # A stop may cancel the task before it begins.
@@ -129,6 +147,7 @@ class Background:
 
     async def _take_snapshot(self) -> None:
         meta = self._replica.snapshot_meta()
+        self._changes_at_snapshot, _ = self._counts()
         try:
             await self._write(meta)
         except OSError as error:
@@ -156,14 +175,21 @@ class Background:
             writer = await _in_thread(
                 lambda: held.enter_context(self._snapshots.write(meta, may_compress, compaction.added_bytes))
             )
-            began = loop.time()
             written = 0
+            not_before = loop.time()
+            log_bytes = compaction.log_bytes
             chunks = iter(view.chunks())
             while some := _take(chunks, _HURRIED_SLICE_S if compaction.hurries(written) else 0.0):
                 await _in_thread(writer.write_all, some)
-                written += sum(map(len, some))
-                ahead_s = written / self._bytes_per_s - (loop.time() - began)
-                await asyncio.sleep(0 if compaction.hurries(written) else ahead_s)
+                size_bytes = sum(map(len, some))
+                written += size_bytes
+                # A piece counts against the rate only if a write has had to share the loop and the disk with it.
+                if compaction.log_bytes != log_bytes:
+                    not_before += size_bytes / self._bytes_per_s
+                    await asyncio.sleep(0 if compaction.hurries(written) else not_before - loop.time())
+                else:
+                    not_before = max(not_before, loop.time())
+                log_bytes = compaction.log_bytes
             await _in_thread(writer.finish)
 
     async def _scrub(self) -> None:
@@ -190,6 +216,7 @@ class Background:
         for _ in self._replica.installer.load():
             await asyncio.sleep(0)
         await self._turns.between(self._replica.install_received)
+        self._changes_at_snapshot, _ = self._counts()
         await self._clean_up()
 
     async def _clean_up(self) -> None:

@@ -52,8 +52,8 @@ class Limits:
     snapshot_window: int = 8
     """Chunks of a snapshot on the way to one follower."""
     snapshot_bytes_per_s: int = 16 * MIB
-    """How fast a snapshot is written to this member's own disk while the log does not ask for more: the log's syncs
-    want that disk too, and the requests the processor."""
+    """How fast a snapshot is written to this member's own disk while the log grows, unless it grows so fast that
+    the snapshot must hurry: the log's syncs want that disk too, and the requests the processor."""
     segment_bytes: int = 16 * MIB
     """A WAL file is closed and the next one begun at this size."""
     snapshot_wal_bytes: int = 64 * MIB

@@ -139,6 +139,11 @@ class StoreMachine:
         assert not self.is_midway, "a snapshot of a part of an entry"
         return MachineView(self)
 
+    def count_changes(self) -> tuple[int, int]:
+        """Return a count of key changes, which only a restore resets, and about how many records a snapshot has."""
+        log = self.store.log
+        return log.dropped + len(log), max(len(log), len(self.store.index))
+
     def restore(self, chunks: Iterable[bytes]) -> None:
         put_in_place = snapshot.finished(self.load(chunks))
         put_in_place()

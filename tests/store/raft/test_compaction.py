@@ -124,3 +124,21 @@ def test_what_is_kept_for_slow_followers(entry_bytes: int, is_quiet: bool, kept:
     for _ in made.forgetting():
         pass
     assert 9000 - log.base_index == kept
+
+
+@pytest.mark.parametrize(
+    ("changes", "records", "written_kib", "due"),
+    [
+        pytest.param(100_000, 100_000, 255, True, id="a pause after a bulk load"),
+        pytest.param(100_000, 100_000, 256, False, id="the load goes on"),
+        pytest.param(99_999, 99_999, 0, False, id="a short replay"),
+        pytest.param(250_000, 1_000_000, 0, True, id="a quarter of a large state"),
+        pytest.param(249_999, 1_000_000, 0, False, id="a much larger state"),
+    ],
+)
+def test_a_snapshot_spares_a_long_replay(changes: int, records: int, written_kib: int, due: bool) -> None:
+    made = compaction(MIB, 10 * MIB)
+    made.note_changes(0, 0)
+    made._log.appended_bytes += written_kib * 1024
+    made.note_changes(changes, records)
+    assert made.due(2) == due

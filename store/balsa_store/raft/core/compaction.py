@@ -31,6 +31,13 @@ _HELD_PER_WRITTEN = 16
 _BUSY_LOG_BYTES = 4 * 1024 * 1024
 """Hundreds of nodes write more than that. Their log is quiet when it holds far more, as it does after a load."""
 
+LONG_REPLAY_CHANGES = 100_000
+RECORDS_PER_REPLAYED = 4
+"""A few large transactions can hold many changes. Replaying one takes about three times as long as loading it from
+a snapshot, and ten times as long as writing it to one. So a snapshot is worth its cost after this many changes, if
+they are also a quarter of the records. It waits for a pause of the log, so that it slows no write.
+"""
+
 LOW_DISK_BYTES = 512 * 1024 * 1024
 """With less free space, the WAL is kept short. Three members on one disk need some seconds to fill that much."""
 
@@ -53,7 +60,7 @@ class Compaction:
         self._wanted = False
         self._is_damaged = False
         self._shrinks = False
-        self._log_bytes_at_look = 0
+        self._log_bytes_at_look = self._log_bytes_at_count = 0
         self._log_bytes_at_snapshot = self._log_bytes_at_last_snapshot = 0
         self.is_disk_low = False
         self._makes_room = False
@@ -88,6 +95,20 @@ class Compaction:
             held = sum(len(entry[0]) for entry in self._log.entries)
             is_quiet = written < max(QUIET_LOG_BYTES, held // _HELD_PER_WRITTEN)
             self._shrinks = is_quiet and held > max(2 * QUIET_LOG_BYTES, state_bytes // LOG_PER_SNAPSHOT)
+
+    def note_changes(self, changes: int, records: int) -> None:
+        """Request a snapshot if a restart or a follower would replay many `changes` of the state's `records`, and
+        little was written since the last call. Call this about once a second.
+        """
+        written = self._log.appended_bytes - self._log_bytes_at_count
+        self._log_bytes_at_count = self._log.appended_bytes
+        if written < QUIET_LOG_BYTES and changes >= max(LONG_REPLAY_CHANGES, records // RECORDS_PER_REPLAYED):
+            self._shrinks = True
+
+    @property
+    def log_bytes(self) -> int:
+        """Return how many bytes have been appended to the log since the start."""
+        return self._log.appended_bytes
 
     def note_free_space(self, free_bytes: int, applied: int) -> None:
         """Take note of the disk's free space. If it is low, a snapshot is due as soon as it frees more than it
