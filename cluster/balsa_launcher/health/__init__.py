@@ -258,6 +258,13 @@ def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -
     return f"The store has no leader: none is known to {join_with_and(lost)}. `balsa logs store` may say why."
 
 
+def without_leader(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -> str:
+    """Return the message for a store in which no member has said that it leads."""
+    silent = [row["name"] for row in store_rows(rows) if row["name"] not in statuses]
+    evidence = f": no answer from {join_with_and(silent)}" if silent else ""
+    return f"The store has no leader{evidence}. `balsa logs store` may say why."
+
+
 def store_leader(statuses: Iterable[tuple[str, Mapping[str, Any]]]) -> str:
     """Return the name of the first member whose status says that it leads, or ""."""
     leading = (

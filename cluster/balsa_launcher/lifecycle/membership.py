@@ -26,6 +26,8 @@ from balsa_launcher.supervisor import store_members
 
 _ELECTION_S = 4.0  # a store with a mismatch gets this long to elect a leader, and longer on a busy machine
 
+_RESTORE_ALL = "`balsa up --from FILE --cluster-reset` restores all members from one backup"
+
 _Member = Mapping[str, Any]  # an entry of etcd's member list
 
 
@@ -33,6 +35,7 @@ class Kind(Enum):
     REMOVED = auto()
     WIPED = auto()  # it runs on without its files
     MISADDRESSED = auto()
+    OF_OTHER_CLUSTER = auto()  # its directory was restored alone, or copied from another store
     UNSTARTED = auto()  # it was added by hand
     FOREIGN = auto()  # it was added and started by hand, which matters only when there is no leader
 
@@ -105,7 +108,9 @@ def _look(home: Home, spec: ClusterSpec) -> tuple[Survey, bool]:
     members = other_servers.members(ClusterClient(home, spec), spec.store_members()[newest]) if newest else []
     wiped = [name for name in statuses if not store_members.has_data(home.stores / name)]
     removed = {each.name: each for each in away if each.state == absences.REMOVED}
+    cluster_ids = _cluster_ids(home, rows, statuses)
     mismatches = (
+        *_of_other_clusters(home, cluster_ids, leader),
         *(Mismatch(Kind.REMOVED, name, f"is {each.state}", each.remedy) for name, each in removed.items()),
         *_compare(members, urls, wiped),
     )
@@ -114,9 +119,14 @@ def _look(home: Home, spec: ClusterSpec) -> tuple[Survey, bool]:
         return Survey(leader, dead_end=loss), True
     if any(int(each.get("leader") or 0) for each in statuses.values()):
         listed = {each.get("name") for each in members}
+        listed -= {name for name in urls if store_members.is_newly_restored(home.stores / name)}
         unlisted = (row["name"] for row in rows if row["name"] not in listed and not health.absence(row))
         own = tuple(each for each in mismatches if each.kind is not Kind.FOREIGN)
         return Survey(leader, own, tuple(unlisted)), True
+    if len(set(cluster_ids.values())) > 1:
+        named = ", ".join(f"{name} has {cluster_id:x}" for name, cluster_id in cluster_ids.items())
+        cause = f"its members have the data of different clusters, by their cluster IDs: {named}"
+        return Survey(stalled=f"The store has no leader, and {cause}. {_RESTORE_ALL}."), False
     # A member that is away, or still reads its log, may bring the majority back.
     is_complete = statuses.keys() | removed.keys() >= urls.keys()
     causes = [each for each in mismatches if each.kind in (Kind.MISADDRESSED, Kind.FOREIGN)]
@@ -126,6 +136,32 @@ def _look(home: Home, spec: ClusterSpec) -> tuple[Survey, bool]:
     named = "; ".join(f"{each.name} {each.says}" for each in causes)
     text = f"the store elects no leader, and so cannot change its members: {named}. {store_members.RESET}"
     return Survey(dead_end=text), False
+
+
+def _cluster_ids(home: Home, rows: Sequence[health.Row], statuses: Mapping[str, _Member]) -> dict[str, int]:
+    """Return the cluster ID of each running member. One that waits for its peers tells it only by its files."""
+    cluster_ids = {
+        row["name"]: int(statuses.get(row["name"], {}).get("header", {}).get("cluster_id", 0))
+        or store_members.cluster_id(home.stores / row["name"])
+        for row in rows
+        if row["pid"]
+    }
+    return {name: cluster_id for name, cluster_id in cluster_ids.items() if cluster_id}
+
+
+def _of_other_clusters(home: Home, cluster_ids: Mapping[str, int], leader: str) -> Iterator[Mismatch]:
+    """Yield the members whose cluster ID is not the leader's."""
+    for name, cluster_id in cluster_ids.items():
+        if cluster_id != (own := cluster_ids.get(leader, cluster_id)):
+            says = (
+                f"has the data of another cluster, and so cannot join: its cluster ID is {cluster_id:x}, and the "
+                f"store's is {own:x}"
+            )
+            remedy = (
+                f"to give it the data of the other members, run `balsa down`, move {home.stores / name} away and "
+                f"run `balsa up`; {_RESTORE_ALL}"
+            )
+            yield Mismatch(Kind.OF_OTHER_CLUSTER, name, says, remedy)
 
 
 def _stalled(count: int, away: Sequence[absences.Absence], empty: Sequence[str]) -> str:

@@ -44,11 +44,15 @@ def repair(home: Home, spec: ClusterSpec, count: int, progress: Progress) -> Clu
 
 
 def _settled_survey(home: Home, spec: ClusterSpec, progress: Progress) -> Survey:
-    """Survey the store once it has come to rest. Raises Unavailable if it cannot recover."""
+    """Survey the store once it has come to rest. Raises Unavailable if it cannot recover, or has a member of
+    another cluster."""
     for _ in Polls(_SETTLE_S, store_size.POLL_INTERVAL_S):
         found = membership.survey(home, spec)
         if found.dead_end:
             raise Unavailable(found.dead_end)
+        # Only the user knows whether the member's data or the store's is the one to keep.
+        if strangers := [it for it in found.mismatches if it.kind is Kind.OF_OTHER_CLUSTER]:
+            raise Unavailable(" ".join(f"{it.name} {it.says}; {it.remedy}." for it in strangers))
         is_electing = found.mismatches and not found.leader and not health.trouble(home, api=False)
         if not (found.unlisted or is_electing):
             break

@@ -143,6 +143,20 @@ def has_data(directory: Path) -> bool:
     return bool(logs) or any(each.endswith(".snap") for each in snapshots)
 
 
+def is_newly_restored(directory: Path) -> bool:
+    """Tell whether a restore has written a member's directory, and the member has yet to open it."""
+    return os.path.lexists(directory / "member/origin") and not os.path.lexists(
+        directory / "member/spare/metadata"
+    )
+
+
+def cluster_id(directory: Path) -> int:
+    """Return the ID of the cluster to which a member's files belong, or 0 if they do not tell."""
+    from balsa_store.raft.storage import ownership  # This import is slow, and rarely needed.
+
+    return ownership.cluster_id(directory / "member")
+
+
 def _entry_names(folder: Path) -> list[str]:
     try:
         return [each.name for each in folder.iterdir()]

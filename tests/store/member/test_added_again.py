@@ -1,4 +1,4 @@
-"""A joining member that was told the ID of its removed predecessor starts over, and no other removed member does."""
+"""A joining member that was told the ID of its removed predecessor starts over. No other member does."""
 
 import pytest
 

@@ -10,6 +10,7 @@ import pytest
 from balsa_base.program.exits import EXIT_REMOVED
 from balsa_launcher import health
 from balsa_launcher.health import absences
+from balsa_launcher.supervisor import store_members
 from balsa_tools.dashboard import machine
 from tests.cluster.advice import commands_in
 from tests.cluster.simulated.cluster import SMALL, names_in
@@ -163,6 +164,27 @@ def test_up_corrects_the_list_of_members_while_there_is_a_leader(store):
         assert commands_in(store.balsa(asked)) == ["up --cluster-reset"]
     store.balsa("pause store-3")
     assert "--cluster-reset" not in store.balsa("status")
+
+
+def test_status_fails_without_a_leader_although_all_members_run(store):
+    store.leader = ""
+    output = store.balsa("status")
+    assert "The store has no leader" in output
+    assert output.endswith("exit 1\n")
+
+
+def test_a_member_of_another_cluster_is_named(store, monkeypatch):
+    monkeypatch.setattr(
+        store_members, "cluster_id", lambda directory: 0xB if directory.name == "store-2" else 0xA
+    )
+    store.processes["store-2"].is_ready = False
+    for output in map(store.balsa, ("status", "why", "up")):
+        assert "store-2 has the data of another cluster" in output
+        assert "its cluster ID is b, and the store's is a" in output
+    assert output.endswith("exit 1\n")
+    store.leader = ""
+    for output in map(store.balsa, ("status", "why", "up")):
+        assert "store-1 has a, store-2 has b, store-3 has a" in output
 
 
 def test_a_reset_ends_no_member_whose_data_it_has_not_saved(store, monkeypatch):

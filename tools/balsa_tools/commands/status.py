@@ -1,5 +1,5 @@
-"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests, has
-split in two, or has lost most of its store's files."""
+"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests, its
+store has no leader, it has split in two, or it has lost most of its store's files."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from balsa_base.program import output, process_table
+from balsa_base.program.waiting import Polls
 from balsa_control_plane.api import load_balancers, machines, meta
 from balsa_launcher import control, health
 from balsa_launcher.client import ANSWER_TIMEOUT_S, ClusterClient, PollingClient
@@ -65,8 +66,8 @@ def run(args: Namespace) -> int:
             displaced += [] if problem else _machines(ClusterClient(home, spec))
     status = control.call(home, {"op": "status"})
     status["processes"] = health.with_signals(status["processes"])
-    statuses = _store_statuses(home, status["processes"])
-    leaders = {*leading.values(), _store_leader(home, spec, status["processes"], statuses)}
+    statuses, store_leader = _await_store_leader(home, spec, status["processes"], is_hopeless=bool(problem))
+    leaders = {*leading.values(), store_leader}
     away = absences.find(status["processes"])
     memory = _memory_bytes(status, known_memory())
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
@@ -76,6 +77,8 @@ def run(args: Namespace) -> int:
     recovery = _store_recovery(home, store)
     problem = problem or machine_status.second_cluster(servers)
     problem = store_damage.alarm_in(statuses) or problem
+    if health.store_rows(status["processes"]) and not (store_leader or problem):
+        problem = health.without_leader(status["processes"], statuses)
     problem = problem or next(
         (f"the etcd reports: {each['alarms']}" for each in members if "alarms" in each), ""
     )
@@ -124,7 +127,8 @@ def run(args: Namespace) -> int:
         # If there is a problem, these are printed after its message instead.
         *(() if problem else shortages.measure(home)),
     ]
-    _print_processes(status["processes"], leaders, memory)
+    strangers = {it.name for it in store.mismatches if it.kind is membership.Kind.OF_OTHER_CLUSTER}
+    _print_processes(status["processes"], leaders, memory, strangers)
     if servers:
         _print_machines(servers, problem)
     _print_summary(status, spec, remarks, memory)
@@ -152,6 +156,19 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
         return *health.guarded(home, ask_api), ""
     except Unavailable as error:
         return {}, [], str(error)
+
+
+def _await_store_leader(
+    home: Home, spec: ClusterSpec, rows: list[health.Row], *, is_hopeless: bool
+) -> tuple[dict[str, dict[str, Any]], str]:
+    """Return the statuses of the store's members and the name of its leader, or "". Wait for an election, unless
+    a problem is known already."""
+    for _ in Polls(health.ELECTION_S, health.POLL_INTERVAL_S):
+        statuses = _store_statuses(home, rows)
+        leader = _store_leader(home, spec, rows, statuses)
+        if leader or is_hopeless or not health.store_rows(rows):
+            break
+    return statuses, leader
 
 
 def _store_statuses(home: Home, rows: list[health.Row]) -> dict[str, dict[str, Any]]:
@@ -304,14 +321,17 @@ def _process_document(row: health.Row, leaders: set[str], memory: dict[str, int]
     return shown | {"leader": leads, "memory_bytes": memory[row["name"]]}
 
 
-def _print_processes(processes: list[health.Row], leaders: set[str], memory: dict[str, int]) -> None:
+def _print_processes(
+    processes: list[health.Row], leaders: set[str], memory: dict[str, int], strangers: set[str]
+) -> None:
+    """Print the table of processes. `strangers` are the store's members that belong to another cluster."""
     header = ("NAME", "ROLE", "STATE", "PID", "PORT", "UPTIME", "RESTARTS", "LAST EXIT", "MEMORY")
     # A leader may run on another machine.
     leading = {name.rpartition("/")[2].rpartition("-")[0]: name for name in leaders}
     held = {each.name for each in absences.find(processes) if each.state == absences.HELD_DOWN}
     rows = [
         (
-            row["name"], _process_role(row, leading.get(row["component"])),
+            row["name"], "-" if row["name"] in strangers else _process_role(row, leading.get(row["component"])),
             absences.HELD_DOWN if row["name"] in held else row["state"], str(row["pid"] or "-"),
             str(row["port"]), f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-",
             mib(memory[row["name"]]),

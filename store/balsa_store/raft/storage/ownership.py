@@ -17,7 +17,7 @@ from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.errors import Corrupted, Foreign, WrongMember
 from balsa_store.raft.membership import Membership, member_id
 from balsa_store.raft.storage import small_file
-from balsa_store.raft.storage.disk import Disk
+from balsa_store.raft.storage.disk import Disk, OsDisk
 from balsa_store.raft.storage.record import Found, Kind, check_version, intact_records
 from balsa_store.raft.storage.snapshot import SnapshotStore
 from balsa_store.raft.storage.wal import segment_numbers, segment_path
@@ -52,6 +52,12 @@ def check(config: RaftConfig, disk: Disk, snapshots: SnapshotStore) -> None:
     for path, members in listed.items():
         if members and own.first_members.isdisjoint(members):
             raise Foreign(path)
+
+
+def cluster_id(member_directory: Path) -> int:
+    """Return the ID of a directory's cluster, or 0 without a readable copy of its metadata."""
+    spare = small_file.read_spare(OsDisk(), small_file.spare_metadata(member_directory))
+    return int(msgpack.unpackb(spare)[0]) if spare else 0
 
 
 def _likeliest(config: RaftConfig, owners: list[_Owner], listed: Collection[Collection[int]]) -> _Owner:
