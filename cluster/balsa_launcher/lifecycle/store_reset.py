@@ -29,13 +29,17 @@ from balsa_launcher.supervisor import store_members
 from balsa_store.backup import etcd_restore, new_members, recovery, snapshot_file
 from balsa_store.cli import snapshot_download
 from balsa_store.mvcc.snapshot import Damaged
-from balsa_store.raft.errors import StorageError
+from balsa_store.raft.errors import ShortLog, StorageError
 from balsa_store.state.machine import StoreMachine
 
 # This exceeds the revisions that the lost members can have written unseen by the others.
 REVISION_BUMP = 1_000_000_000
 _RESCUE_TIMEOUT_S = 60.0
 _NEEDLESS = "--cluster-reset: the store has not lost its majority permanently; nothing was changed"
+_UNPROVEN = (
+    "--cluster-reset: the store has not lost its majority permanently, as far as its running members show; nothing "
+    "was changed. If it elects no leader, run `balsa down` first, so that their logs can be examined"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,13 +49,14 @@ class _Copy:
     last_entry: tuple[int, int]  # its term and index
     committed_revision: int
     has_wrong_urls: bool = False  # it lists a voter at a URL where no process of the cluster listens for it
+    synced: tuple[int, int] = (0, 0)  # the last entry that its log had, if the disk has lost that
 
 
 def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     """Replace a store that cannot recover, and leave the cluster stopped. Raises ClusterError."""
     if home.is_running():
-        if not membership.survey(home, spec).dead_end:
-            raise ClusterError(_NEEDLESS)
+        if not (survey := membership.survey(home, spec)).dead_end:
+            raise ClusterError(_NEEDLESS if survey.leader else _UNPROVEN)
         rescue(home, spec, progress)
         with progress.during("stopping"):
             stop.stop(home)
@@ -146,11 +151,19 @@ def rescue(home: Home, spec: ClusterSpec, progress: Progress) -> None:
 def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMachine:
     """Load the most up-to-date copy. Raises ClusterError if there is none, or no need for a reset."""
     loss = store_members.loss(home, spec)
-    newest = _most_up_to_date(list(_copies(home, spec)))
+    copies = list(_copies(home, spec, may_be_short=True))
+    newest = _most_up_to_date(copies)
     if newest is None:
         raise ClusterError(loss or _NEEDLESS)
-    if not (loss or newest.has_wrong_urls):
+    # A member that has lost entries votes only for one that has them.
+    short = [copy.name for copy in copies if copy.synced > newest.last_entry]
+    lacks_voters = (
+        bool(short) and len({copy.name for copy in copies}) - len(short) <= len(spec.store_names()) // 2
+    )
+    if not (loss or newest.has_wrong_urls or lacks_voters):
         raise ClusterError(_NEEDLESS)
+    for name in short:
+        progress.say(f"the log of {name} has lost its last entries, and no other member has them")
     revision = newest.machine.store.revision
     progress.say(
         f"the new store has the data of {newest.name} at revision {revision}; any later write is lost"
@@ -170,24 +183,33 @@ def _most_up_to_date(copies: list[_Copy]) -> _Copy | None:
     return max(complete, key=lambda copy: (copy.last_entry, copy.machine.store.revision), default=None)
 
 
-def _copies(home: Home, spec: ClusterSpec) -> Iterator[_Copy]:
+def _copies(home: Home, spec: ClusterSpec, may_be_short: bool = False) -> Iterator[_Copy]:
     urls = membership.peer_urls(spec)
     for name in urls:
         if (file := store_members.rescued(home, name)).exists():
             machine = snapshot_file.load(file)
             yield _Copy(name, machine, snapshot_file.last_entry(file), machine.store.revision)
         if store_members.has_data(home.stores / name):
-            yield _read_copy(home.stores / name, urls)
+            yield _read_copy(home.stores / name, urls, may_be_short)
 
 
-def _read_copy(directory: Path, urls: Mapping[str, str]) -> _Copy:
-    machine, status, committed_revision, committed_members, _ = recovery.read(directory)
+def _read_copy(directory: Path, urls: Mapping[str, str], may_be_short: bool = False) -> _Copy:
+    """Read a member's data. With `may_be_short`, accept a log whose end is lost, since no repair restores that."""
+    synced = (0, 0)
+    try:
+        copy = recovery.read(directory)
+    except ShortLog as damage:
+        if not may_be_short:
+            raise
+        synced = damage.synced
+        copy = recovery.read(directory, up_to_damage=True)
+    machine, status, committed_revision, committed_members, _ = copy
     # A voter counts until its removal is committed, which may be impossible without it.
     members = (*committed_members.sorted(), *status.members)
     voters = (member for member in members if member.started and not member.is_learner)
     has_wrong_urls = any(urls.get(member.name) not in member.peer_urls for member in voters)
     last_entry = status.applied_term, status.applied_index
-    return _Copy(directory.name, machine, last_entry, committed_revision, has_wrong_urls)
+    return _Copy(directory.name, machine, last_entry, committed_revision, has_wrong_urls, synced)
 
 
 def _build(home: Home, spec: ClusterSpec, machine: StoreMachine) -> None:

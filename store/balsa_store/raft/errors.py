@@ -3,6 +3,7 @@
 StorageError               the member cannot start, or must stop
 ├── Corrupted              a file is damaged where no crash can have damaged it; the text says file and offset
 │   ├── NewerFormat        or a later release has written it, so nothing may repair or replace it
+│   ├── ShortLog           a stopped member's log lacks entries that it had synced
 │   └── EndLost            the log ends before its mark; a member can go on, and wait for a leader
 ├── EntriesLost            the disk lost synced entries, and there is no other voter to get them from
 ├── Diverged               the leader lacks an entry that is committed here: other members have lost data
@@ -33,6 +34,12 @@ class Corrupted(StorageError):
 
 
 class NewerFormat(Corrupted): ...
+
+
+class ShortLog(Corrupted):
+    def __init__(self, path: object, offset: int, why: str, synced: tuple[int, int]) -> None:
+        super().__init__(path, offset, why)
+        self.synced = synced  # the term and index of the last entry that the log had
 
 
 class EndLost(Corrupted):

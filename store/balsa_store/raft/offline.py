@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import msgpack
 
-from balsa_store.raft.errors import Corrupted, NewerFormat
+from balsa_store.raft.errors import Corrupted, NewerFormat, ShortLog
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.repair import salvage
 from balsa_store.raft.storage import identity, watermark
@@ -191,8 +191,10 @@ def _damage_at_end(disk: Disk, path: Path, scanned: Scan, state: WalState) -> Co
     if lost is None and floor <= (term, index):
         return None
     why = f"the log was synced up to entry {floor[1]}, but only the records up to entry {index} are whole"
-    cure = "when it starts, the member gets the rest from a leader that has it"
-    return Corrupted(path, scanned.end, f"{why}, followed by a tail of {scanned.tail_bytes} bytes; {cure}")
+    cure = "a start gets the rest only if another member has it"
+    return ShortLog(
+        path, scanned.end, f"{why}, followed by a tail of {scanned.tail_bytes} bytes; {cure}", floor
+    )
 
 
 def _scan_segment(path: Path, data: bytes, number: int, last_batch: int, is_last: bool) -> Scan:

@@ -121,6 +121,27 @@ def test_a_foreign_member_without_a_vote_is_no_reason_for_a_reset(tmp_path, name
         store.reset()
 
 
+@pytest.mark.parametrize("other_has_the_end", [False, True])
+def test_a_log_without_its_end_is_a_reason_unless_another_member_has_that(tmp_path, other_has_the_end):
+    store = Stopped(tmp_path)
+    store.spec = spec_file.create(stores=3)
+    peers = {name: [url] for name, url in peer_urls(store.spec).items()}
+    for name, last in (("store-2", 4), ("store-3", 4 if other_has_the_end else 2)):
+        log = open_storage(RaftConfig(name, store.home.stores / name, peers), OsDisk()).log
+        for index in range(2, last + 1):
+            log.append((put(b"key-%d" % index), index, 1))
+            log.sync()
+        log.wal.close()
+    segment = next(store.home.stores.glob("store-2/member/wal/*.wal"))
+    segment.write_bytes(segment.read_bytes().partition(b"key-4")[0])
+    if other_has_the_end:
+        with pytest.raises(ClusterError, match="has not lost its majority"):
+            store.reset()
+    else:
+        assert "the log of store-2 has lost its last entries" in store.reset()
+        assert store.revisions() == [3 + REVISION_BUMP] * 3
+
+
 def test_a_damaged_copy_is_not_passed_over(tmp_path):
     store = Stopped(tmp_path, 7, 9)
     next(store.home.stores.glob("store-2/member/snap/*.snap")).write_bytes(b"?")
