@@ -6,7 +6,7 @@ import pytest
 from cryptography import x509
 
 from balsa_base.program import user_directories
-from balsa_store.member import flags, own_certificates
+from balsa_store.member import flags, own_certificates, urls
 from balsa_store.member.settings import PeerTrust
 
 
@@ -43,3 +43,21 @@ def test_open_members_derive_one_authority_that_no_other_member_trusts(authority
     derived = authority_of("a", PeerTrust.ANYBODY)
     assert authority_of("b", PeerTrust.ANYBODY) == derived
     assert derived not in (authority_of("c", PeerTrust.USER), authority_of("d", PeerTrust.NOBODY))
+
+
+def hosts_in(path):
+    extensions = x509.load_pem_x509_certificate(Path(path).read_bytes()).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return {str(name.value) for name in names} - set(urls.LOOPBACK)
+
+
+@pytest.mark.usefixtures("authority_of")
+def test_a_certificate_names_the_hosts_that_others_check(tmp_path):
+    words = "--listen-peer-urls=http://127.0.0.2:1 --listen-client-urls=https://a.example:1,unixs://socket"
+    args = flags.parser().parse([f"--data-dir={tmp_path}", *words.split()])
+    own_certificates.make_for_clients(args)
+    assert hosts_in(args.cert_file) == {"a.example"}
+    own_certificates.make_for_peers(args, PeerTrust.USER)
+    assert hosts_in(args.peer_cert_file) == {"127.0.0.2"}
+    own_certificates.make_for_peers(args, PeerTrust.ANYBODY)
+    assert hosts_in(args.peer_cert_file) == set()

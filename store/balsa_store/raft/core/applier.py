@@ -68,8 +68,6 @@ class Applier:
         # A snapshot has replaced the state in which that entry was being applied.
         if self._unfinished is not None and not self.is_midway:
             self._unfinished = None
-        if self._unfinished is None:
-            self._began_at = self._clock()
         while index < last:
             index += 1
             if self._unfinished is None:
@@ -78,13 +76,13 @@ class Applier:
                 if data[0] == Kind.CHANGE and not core.log.require_commit(index):
                     break
                 self._proposals.applied_entry(term)
+                self._began_at = self._clock()
                 self._apply_entry(index, data)
             if self._unfinished is not None and not self._go_on(*self._unfinished[1:], until):
                 break
             core.set_applied(index)
             now = self._clock()
             self.slow_count += now - self._began_at > SLOW_APPLY_S
-            self._began_at = now
             if now > until:
                 break
 
