@@ -1,4 +1,4 @@
-"""Leases while members of 0.6.0 apply the same log as today's, and after the last of them is upgraded."""
+"""Leases while members of an earlier release apply the same log as today's, and after the last is upgraded."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import pytest
 
 from balsa_store.backup import recovery
 from balsa_store.client import StoreError
-from balsa_store.data_version import CONDITIONS_VERSION
+from balsa_store.data_version import LEASE_TIME_VERSION
 from tests.compatibility.release import is_known, unpack
 from tests.store.conftest import BalsaCluster, tls, wait_ready  # noqa: F401 - a fixture
 from tests.support.waiting import eventually
 
 WITHOUT_CONDITIONS = "4d36fd46"
+WITHOUT_LEASE_TIME = "e36878bf"
 SHORT, LONG = 7, -8  # lease IDs
 
 pytestmark = pytest.mark.skipif(
@@ -19,9 +20,14 @@ pytestmark = pytest.mark.skipif(
 )
 
 
-async def test_leases_expire_alike_on_members_of_both_versions(tmp_path, tls):  # noqa: F811
+@pytest.mark.parametrize(
+    ("release", "stamp"),
+    [(WITHOUT_CONDITIONS, (0, 0)), (WITHOUT_LEASE_TIME, (1, 0))],
+    ids=["0.6.0", "0.8.0"],
+)
+async def test_leases_expire_alike_on_members_of_both_versions(tmp_path, tls, release, stamp):  # noqa: F811
     (old := tmp_path / "source").mkdir()
-    unpack(WITHOUT_CONDITIONS, old)
+    unpack(release, old)
     cluster = BalsaCluster(tmp_path, tls, 3)
     first, second, third = cluster.members
 
@@ -83,5 +89,8 @@ async def test_leases_expire_alike_on_members_of_both_versions(tmp_path, tls):  
         for member in cluster.members:
             await member.kill()
     machines = [recovery.load(tmp_path / member.name)[0] for member in cluster.members]
-    assert {each.version for each in machines} == {CONDITIONS_VERSION}
-    assert {(each.leases.stamp(LONG), each.leases.last_serial) for each in machines} == {((0, 0), 2)}
+    assert {each.version for each in machines} == {LEASE_TIME_VERSION}
+    assert {each.leases.stamp(LONG) for each in machines} == {stamp}
+    # The number depends on whether the last member had met both others when it granted its first lease.
+    assert len({each.leases.last_serial for each in machines}) == 1
+    assert all(each.leases.recorded_remaining_s(each.leases.find(LONG)) for each in machines)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -18,7 +17,9 @@ from tests.store import tls_files
 from tests.store.members import arguments, in_process  # noqa: F401
 from tests.store.tls_files import TlsFiles
 from tests.support import fork_server
+from tests.support.layout import ROOT
 from tests.support.ports import free_port
+from tests.support.versions import Code
 from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
 
 START_TIMEOUT_S = 20.0
@@ -96,15 +97,12 @@ class BalsaMember:
             return
         with self.log.open("ab") as log:
             self.process = await asyncio.create_subprocess_exec(
-                sys.executable,
-                "-m",
-                "balsa_store.member",
+                *Code(self.source or ROOT).program("balsa_store.member"),
                 *self._argv,
                 *self.flags,
                 stdout=log,
                 stderr=log,
                 pass_fds=self.pass_fds,
-                cwd=self.source,
             )
 
     async def kill(self) -> None:
