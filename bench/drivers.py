@@ -18,10 +18,6 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.loads.durability:run",
         "the requests that write, in turns with Kubernetes on three members of etcd; it needs Go",
     ),
-    "cores": (
-        "bench.loads.cores:run",
-        "the CPU time of each process with two and four API servers, projected to 4, 8 and 16 cores",
-    ),
     "cluster-growth": (
         "bench.cluster.cluster_load:run_growth",
         "CPU time for a pod among 3,000 and among 30,000",

@@ -12,7 +12,6 @@ _PROGRAMS = {
     "performance-page": f"go {_KUBERNETES}",
     "loads": "go",
     "durability": f"go {_KUBERNETES}",
-    "cores": f"go {_KUBERNETES}",
     "commands": "kubectl",
     "pods": "ldd",
     "store": "go",

@@ -10,7 +10,7 @@ _BLOCK = re.compile(rf"{_OPENING}([\w-]+) -->(?:(?!{_OPENING}).)*?<!-- /bench --
 
 
 def rewrite(page: str, blocks: Mapping[str, str | None]) -> str:
-    """Fill each block of the page. A marker that begins its line gets paragraphs, and another a part of a sentence.
+    """Fill each block of the page.
 
     A block whose text is None stays as it is. Raises ValueError for a marker that is unknown or not closed.
     """
@@ -20,13 +20,17 @@ def rewrite(page: str, blocks: Mapping[str, str | None]) -> str:
             raise ValueError(f"there is no block {name}; there are {', '.join(blocks)}")
         if blocks[name] is None:
             return found[0]
-        gap = "\n\n" if page[found.start() - 1 : found.start()] in ("", "\n") else ""
-        return f"{_OPENING}{name} -->{gap}{blocks[name]}{gap}<!-- /bench -->"
+        return f"{_OPENING}{name} -->\n\n{blocks[name]}\n\n<!-- /bench -->"
 
     rewritten, count = _BLOCK.subn(filled, page)
     if count != page.count(_OPENING):
         raise ValueError("a marker is not closed by <!-- /bench -->")
     return rewritten
+
+
+def names(page: str) -> list[str]:
+    """Return the names of the page's blocks."""
+    return [block[1] for block in _BLOCK.finditer(page)]
 
 
 def text(page: str, name: str) -> str:

@@ -20,7 +20,7 @@ from typing import Any
 from bench import report
 from bench.loads import program, rounds
 from bench.loads.medians import Round
-from bench.page import markers, readme, tables
+from bench.page import markers, summary, tables
 from bench.page.tables import Saved
 from bench.versions import ROOT
 
@@ -31,7 +31,6 @@ _MEASURED_FILES = ("--", ".", ":!*.md", ":!bench/page/tables.py")
 _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "start": ("start", {}),
     "durability": ("durability", {}),
-    "cores": ("cores", {}),
     "commands": ("commands", {}),
     "real-pods": ("pods", {}),
     "faults": ("failover", {"BENCH_TRIES": "3", "BENCH_FAULTS": ""}),
@@ -45,7 +44,6 @@ _DRIVERS: dict[str, tuple[str, dict[str, str]]] = {
     "egress": ("egress", {}),
     "ingress": ("ingress", {}),
     "envtest": ("envtest", {}),
-    "growth": ("cluster-growth", {}),
 }
 _PARTS = (*rounds.NODES, *_DRIVERS)
 
@@ -142,9 +140,10 @@ def _rewrite(parts: Sequence[str], saved: Saved) -> None:
         raise SystemExit("a trial with BENCH_SCALE needs BENCH_PAGE, which names a copy of the page")
     page = Path(chosen or _PAGE)
     before = page.read_text()
-    page.write_text(after := markers.rewrite(before, tables.blocks_of(parts, saved, before)))
+    after = summary.with_losses(markers.rewrite(before, tables.blocks_of(parts, saved, before)))
+    page.write_text(after)
     if not chosen:
-        _README.write_text(markers.rewrite(_README.read_text(), {"figures": readme.figures(after)}))
+        _README.write_text(markers.rewrite(_README.read_text(), {"figures": summary.figures(after)}))
 
 
 def _stamp() -> dict[str, Any]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from statistics import median, median_low
+from statistics import median
 from typing import Any
 
 from bench.loads import medians
@@ -21,8 +21,6 @@ START_ROW = "`balsa up` until three nodes are ready"
 MEMORY_ROW = "Memory of all processes together, idle"
 SECTIONS = {  # of the page, by their first block
     "pods": "A whole cluster",
-    "cores": "More cores",
-    "growth": "Growth",
     "others": "Other things that clusters hold",
     "requests": "API server",
     "durability": "Equal durability",
@@ -34,14 +32,13 @@ SECTIONS = {  # of the page, by their first block
     "cluster": "Cluster",
     "network": "Network",
 }
-_UNMEASURED = "an unmeasured number of times"
 # Kubernetes waits 5 s before it empties a namespace, and etcd throttles a watch that catches up.
 _PEER_WAITS = re.compile(r"delete .*namespace|watches that catch up")
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
 # The parts that fill each block, unless it is one of the loads.
 _FILLED_BY = {
-    **{each: (each,) for each in ("cores", "durability", "faults", "growth")},
+    **{each: (each,) for each in ("durability", "faults")},
     **{each: (each,) for each in ("store", "store-loads", "store-whole")},
     "handover": ("handover", "handover-large"),
     "cluster": ("start", "commands", "real-pods", "envtest"),
@@ -57,15 +54,9 @@ Cells = Sequence[str]
 def blocks(saved: Saved) -> dict[str, str]:
     rows = {group: medians.of(saved["rounds"].get(group, ())) for group in _GROUPS}
     pods, others, requests = (list(each.values()) for each in rows.values())
-    loads = [row for row in (*pods, *others, *requests) if counts_in_headline(row["title"])]
     drivers = saved["drivers"]
     return {
-        "median": _median(loads),
-        "range": _range(loads),
-        "summary": _summary(loads),
         "pods": _phases(pods),
-        "pods-detail": _detail(pods),
-        "cores": _cores(drivers.get("cores", {})),
         "others": _phases(others),
         "requests": _requests(requests),
         "durability": _durability(drivers.get("durability", {}), saved["stamp"]["cpus"]),
@@ -80,7 +71,6 @@ def blocks(saved: Saved) -> dict[str, str]:
         "network": _listed(
             drivers, {"dns": _dns, "services": _services, "egress": _egress, "ingress": _ingress}
         ),
-        "growth": _growth(drivers.get("growth", {})),
     }
 
 
@@ -91,33 +81,13 @@ def blocks_of(parts: Collection[str], saved: Saved, page: str = "") -> dict[str,
         for name, text in blocks(saved).items()
     }
     measured = {section: origins.of(saved["stamp"]) for name, section in SECTIONS.items() if found[name]}
-    return found | {"stamp": table(origins.HEADER, origins.cells(origins.read(page) | measured))}
+    stamp = table(origins.HEADER, origins.cells(origins.read(page) | measured))
+    return found | {"stamp": stamp, "losses": None}  # `summary.with_losses` fills it from the other tables
 
 
 def counts_in_headline(title: str) -> bool:
     """Tell whether a row is a load in which the peer has no fixed wait."""
     return title != medians.START_TITLE and not _PEER_WAITS.match(title)
-
-
-def _median(rows: Sequence[Row]) -> str:
-    return f"{median_low(each['speed'] for each in rows):.1f} times" if rows else _UNMEASURED
-
-
-def _range(rows: Sequence[Row]) -> str:
-    speeds = [each["speed"] for each in rows]
-    return f"{min(speeds):.2f} to {max(speeds):.1f} times" if speeds else _UNMEASURED
-
-
-def _summary(rows: Sequence[Row]) -> str:
-    if not rows:
-        return MISSING
-    lost = sum(each["speed"] < 1 for each in rows)
-    return (
-        f"Over {len(rows)} API and controller workloads, the median speed-up "
-        "over Kubernetes with one etcd member is\n"
-        f"**{_median(rows)}**. The speed-ups range from {_range(rows)}, and Balsa is slower in {lost or 'none'} "
-        "of the workloads."
-    )
 
 
 # ---- loads
@@ -158,31 +128,6 @@ def _durability(figures: Figures, cores: int) -> str:
     rows = list(medians.of(figures["rounds"]).values())
     was_busy = figures["load averages"][0] > _BUSY_LOAD * cores
     return f"{_requests(rows)}\n\n{BUSY}" if was_busy else _requests(rows)
-
-
-def _detail(rows: Sequence[Row]) -> str:
-    measures = {
-        "Memory afterwards (MiB)": "memory_mib",
-        "p99 of the small write (ms)": "write_p99_ms",
-        "Worst delay of a `Scheduled` Event (ms)": "scheduled_worst_ms",
-    }
-    cells = [(name, *(_pair(row, key) for row in rows)) for name, key in measures.items()]
-    return table(("Measurement", *(row["title"] for row in rows)), cells) if rows else MISSING
-
-
-def _cores(figures: Figures) -> str:
-    if not figures:
-        return MISSING
-    projected = (
-        (
-            cores,
-            str(each["servers"]),
-            f"{_number(each['balsa_s'])} / {_number(each['kubernetes_s'])}",
-            _gain(each["kubernetes_s"] / each["balsa_s"]),
-        )
-        for cores, each in figures["projected"].items()
-    )
-    return table(("Cores", "API servers", "Projected time (s)", "Projected speed-up"), projected)
 
 
 def _pair(row: Row, figure: str) -> str:
@@ -261,24 +206,6 @@ def _handover(runs: Sequence[Figures]) -> str:
 
     header = ("Killed leader", "Kills", "Median (s)", "Worst (s)", "Speed-up")
     return table(header, (row(run, each) for run in runs for each in ("scheduler", "controller-manager")))
-
-
-def _growth(figures: Figures) -> str:
-    if not figures:
-        return MISSING
-    sizes, ratios = (figures["small"], figures["large"]), figures["large / small"]
-    cells = (
-        (
-            phase,
-            *(_number(each[phase]["cpu_ms_per_pod"]) for each in sizes),
-            _cost(ratios[phase]["cpu_ms_per_pod"]),
-        )
-        for phase in ("create", "delete")
-    )
-    return table(
-        ("CPU time per pod (ms)", *(f"With {each['create']['pods']:,} pods" for each in sizes), "Ratio"),
-        cells,
-    )
 
 
 def _listed(drivers: Figures, parts: Mapping[str, Callable[[Figures], Iterator[Cells]]]) -> str:

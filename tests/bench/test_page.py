@@ -12,9 +12,9 @@ from unittest import mock
 import pytest
 
 with mock.patch.dict(os.environ):  # the package sets up its own process
-    from bench.loads import cores, medians, usage
+    from bench.loads import medians, usage
     from bench.loads import rounds as driver
-    from bench.page import markers, origins, readme, run, tables
+    from bench.page import markers, origins, run, summary, tables
 
 STAMP = {
     "commit": "abc1234",
@@ -67,26 +67,23 @@ def test_cpu_time_ends_with_the_phase_and_counts_a_process_that_starts_in_it() -
     assert usage.between(samples, 1, 4) == {1: 3, 2: 1}
 
 
-def test_a_lost_row_and_failed_requests_are_shown_and_the_range_has_all_loads() -> None:
-    found = blocks(
-        pods=rounds("pods", "seconds", (10, 30)),
-        others=rounds("secrets", "seconds", (20, 10), (20, 10), failed=2),
-        requests=rounds("get", "per_s", (4000, 1000)) + rounds(medians.START_TITLE, "seconds", (1, 9)),
-    )
+def test_a_lost_row_and_failed_requests_are_shown() -> None:
+    found = blocks(others=rounds("secrets", "seconds", (20, 10), (20, 10), failed=2))
     assert found["others"].splitlines()[2:] == [
         "| secrets | 20.0 / 10.0 | **0.50** | 8.0 / 8.0 | 20.0 / 20.0 |",
         "",
         'Requests failed, in all rounds together: 4 on Balsa in "secrets".',
     ]
-    assert found["range"] == "0.50 to 4.0 times"
-    assert "Balsa is slower in 1 of the workloads" in found["summary"]
 
 
-def test_a_fixed_wait_of_kubernetes_counts_in_no_headline() -> None:
-    loads = {"a": 2, "b": 3, "c": 9, "delete an empty namespace": 50, "delete those namespaces": 6}
-    found = blocks(others=[each for name, s in loads.items() for each in rounds(name, "seconds", (1, s))])
-    assert (found["median"], found["range"]) == ("3.0 times", "2.00 to 9.0 times")
-    assert "| delete an empty namespace | 1.0 / 50.0 |" in found["others"]
+def test_a_fixed_wait_of_kubernetes_and_the_start_count_in_no_headline() -> None:
+    loads = {"a": 0.5, "b": 3, "c": 9, "delete an empty namespace": 50, "delete those namespaces": 6}
+    others = [each for name, s in loads.items() for each in rounds(name, "seconds", (1, s))]
+    requests = rounds(medians.START_TITLE, "seconds", (1, 70))
+    saved = {"stamp": STAMP, "rounds": {"others": others, "requests": requests}, "drivers": {}}
+    page = markers.rewrite(EMPTY, tables.blocks_of(["others", "requests"], saved))
+    assert "| delete an empty namespace | 1.0 / 50.0 |" in page
+    assert "| 3.0 × | 0.50 to 9.0 × | 1 of 3 |" in summary.figures(page)
 
 
 def test_a_load_that_etcd_throttles_counts_in_no_headline() -> None:
@@ -94,16 +91,10 @@ def test_a_load_that_etcd_throttles_counts_in_no_headline() -> None:
 
 
 def test_no_figure_of_an_earlier_run_stays_on_the_page() -> None:
-    page = (
-        "Intro.\n\n<!-- bench:pods -->\n| old | 2.5 |\n<!-- /bench -->\n\n"
-        "It is <!-- bench:range -->9<!-- /bench -->.\n"
-    )
+    page = "Intro.\n\n<!-- bench:pods -->\n| old | 2.5 |\n<!-- /bench -->\n"
     found = blocks(others=rounds("jobs", "seconds", (1, 2)))
     rewritten = markers.rewrite(page, found)
-    assert rewritten == (
-        f"Intro.\n\n<!-- bench:pods -->\n\n{tables.MISSING}\n\n<!-- /bench -->\n\n"
-        "It is <!-- bench:range -->2.00 to 2.0 times<!-- /bench -->.\n"
-    )
+    assert rewritten == f"Intro.\n\n<!-- bench:pods -->\n\n{tables.MISSING}\n\n<!-- /bench -->\n"
     assert markers.rewrite(rewritten, found) == rewritten
 
 
@@ -112,7 +103,8 @@ def measured(page: str, commit: str, **drivers: dict) -> str:
     return markers.rewrite(page, tables.blocks_of(list(drivers), saved, page))
 
 
-EMPTY = "".join(f"<!-- bench:{each} --><!-- /bench -->\n" for each in ("stamp", "store", "durability"))
+BLOCKS = ("stamp", "losses", "store", "durability", "others", "requests")
+EMPTY = "".join(f"<!-- bench:{name} --><!-- /bench -->\n" for name in BLOCKS)
 STORE = {"puts, per s": {"balsa": 101, "etcd": 100, "ratio": 1.01, "by round": [1.08, 0.8, 0.86]}}
 DURABILITY = {"rounds": rounds("create", "per_s", (30, 10)), "load averages": [0.2, 3]}
 
@@ -128,42 +120,44 @@ def test_a_run_of_some_parts_leaves_the_other_tables_with_their_commit() -> None
     assert list(markers.rows(measured(page, "new", store=STORE), "stamp")) == ["Store, Equal durability"]
 
 
-def test_the_readme_names_each_peer_and_the_losses() -> None:
-    text = readme.figures(measured(EMPTY, "new", store=STORE, durability=DURABILITY))
-    assert "| Kubernetes 1.34.3 on three members of etcd 3.4.23 | 3.0 × |" in text
-    assert ' than etcd at "puts".' in text
+def test_the_readme_names_each_peer_and_counts_the_losses() -> None:
+    text = summary.figures(measured(EMPTY, "new", store=STORE, durability=DURABILITY))
+    assert "| Kubernetes 1.34.3 on three members of etcd 3.4.23 | 3.0 × | 3.00 to 3.0 × | 0 of 1 |" in text
+    assert "| three members of etcd 3.7 | 0.9 × | 0.86 to 0.9 × | 1 of 1 |" in text
 
 
-def test_the_readme_names_losses_of_one_kind_once_and_in_words() -> None:
-    titles = ("create pod, 1 client", "create ConfigMap, 1 client")
-    lost = [each for title in titles for each in rounds(title, "per_s", (9, 10))]
-    text = readme.figures(measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost}))
-    assert " than Kubernetes at creating objects from one client." in text
+def test_the_page_lists_every_loss_and_the_largest_first() -> None:
+    speeds = {"rounds to one": 999, "won": 1001, "half": 500}
+    taken = [each for title, speed in speeds.items() for each in rounds(title, "per_s", (speed, 1000))]
+    page = summary.with_losses(measured(EMPTY, "new", store=STORE, durability=DURABILITY | {"rounds": taken}))
+    assert markers.text(page, "losses").splitlines()[4:-2] == [
+        "| half | Kubernetes on three members of etcd | 0.50 |",
+        "| puts | three members of etcd 3.7 | 0.86 |",
+        "| rounds to one | Kubernetes on three members of etcd | 1.00 |",
+    ]
 
 
-def test_the_readme_counts_many_losses_and_names_the_largest() -> None:
-    speeds = {"a": 9, "b": 6, "c": 8, "d": 7}
-    lost = [each for title, speed in speeds.items() for each in rounds(title, "per_s", (speed, 10))]
-    text = readme.figures(measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost}))
-    assert ' than Kubernetes in 4 kinds of workload. It loses most at "b", "d" and "c".' in text
+def test_a_loss_that_a_later_run_wins_leaves_the_list() -> None:
+    page = summary.with_losses(measured(EMPTY, "old", store=STORE))
+    won = {"puts, per s": {"balsa": 200, "etcd": 100, "by round": [2]}}
+    assert "is not slower" in markers.text(summary.with_losses(measured(page, "new", store=won)), "losses")
 
 
-def test_the_readme_names_a_loss_that_rounds_to_one() -> None:
-    lost = rounds("create pod, 1 client", "per_s", (999, 1000))
-    page = measured(EMPTY, "new", durability=DURABILITY | {"rounds": lost})
-    assert "| **1.00** |" in page
-    assert " than Kubernetes at creating objects from one client." in readme.figures(page)
+def test_the_published_losses_are_those_of_the_published_tables() -> None:
+    page = (run.ROOT / "docs/reference/performance.md").read_text()
+    assert "losses" in markers.names(page)
+    assert summary.with_losses(page) == page
 
 
 @pytest.mark.parametrize(("load_average", "is_busy"), [(0.2, False), (14, True)])
 def test_both_pages_say_that_the_machine_was_busy(load_average: float, is_busy: bool) -> None:
     page = measured(EMPTY, "new", durability=DURABILITY | {"load averages": [load_average, 15]})
-    assert ("busy" in page, "busy" in readme.figures(page)) == (is_busy, is_busy)
+    assert ("busy" in page, "busy" in summary.figures(page)) == (is_busy, is_busy)
 
 
 def test_the_figures_of_the_readme_are_those_of_the_page_and_no_others() -> None:
     section = (run.ROOT / "README.md").read_text().partition("## Figures")[2].partition("\n## ")[0]
-    figures = readme.figures((run.ROOT / "docs/reference/performance.md").read_text())
+    figures = summary.figures((run.ROOT / "docs/reference/performance.md").read_text())
     assert section.strip() == f"<!-- bench:figures -->\n\n{figures}\n\n<!-- /bench -->"
 
 
@@ -220,13 +214,3 @@ def test_rounds_of_some_loads_do_not_count_for_the_others() -> None:
     saved = {"rounds": {"others": taken}, "drivers": {}}
     assert run.steps(["others"], saved, 2, {"others": ["secrets"]}) == []
     assert run.steps(["others"], saved, 2, {"others": ["gc", "secrets"]}) == ["others"]
-
-
-def test_the_projection_ends_at_the_busiest_process() -> None:
-    ours = [
-        {"apiserver-1": 4, "controller-manager-1": 5, "store-1": 3, "others": 4} | dict.fromkeys("abcd", 4)
-    ]
-    taken = {"2": ours, "4": ours, "kubernetes": [{"kube-apiserver": 64}]}
-    figures = {"cpu_s": taken, "projected": {str(each): cores.projected(taken, each) for each in (4, 16)}}
-    shown = tables.blocks({"stamp": STAMP, "rounds": {}, "drivers": {"cores": figures}})["cores"]
-    assert "| 4 | 2 | 8.0 / 16.0 | 2.00 |\n| 16 | 4 | 5.0 / 4.0 | **0.80** |" in shown
