@@ -119,15 +119,15 @@ class ScratchFile:
         self._space._dirty.append((self._descriptor, offset, len(data)))
         return offset
 
-    def read(self, offset: int, size_bytes: int, checksum: int, seed: int = 0) -> bytes:
-        """Read `size_bytes` at `offset` of the scratch file. End the process if the read fails, or if the CRC-32
-        from `seed` on is not `checksum`.
+    def read(self, offset: int, size_bytes: int, checksum: int) -> bytes:
+        """Read `size_bytes` at `offset` of the scratch file. End the process if the read fails, or if its CRC-32
+        is not `checksum`.
         """
         try:
             data = os.pread(self._number, size_bytes, offset)
         except OSError as error:
             self._space._report_damage(str(error))
-        if len(data) != size_bytes or crc32(data, seed) != checksum:
+        if len(data) != size_bytes or crc32(data) != checksum:
             self._space._report_damage(f"the bytes at offset {offset} do not match their checksum")
         return data
 

@@ -21,7 +21,6 @@ from balsa_store.bbolt.writer import NODE_BYTES, Columns, Entry, Leaf
 from balsa_store.mvcc import slices
 from balsa_store.mvcc.messages import KeptRecord, Record
 from balsa_store.mvcc.query import plain
-from balsa_store.mvcc.sizes import payloads_bytes
 from balsa_store.mvcc.snapshot import Damaged, MvccView
 from balsa_store.protobuf import records as wire
 from balsa_store.protobuf.reader import declare, read
@@ -29,7 +28,9 @@ from balsa_store.protobuf.reader import declare, read
 REVISION = Struct(">QcQ")
 TOMBSTONE = b"t"
 
-_LEASE_FIELD_BYTES = 11
+_ONE_BYTE_NUMBERS = 0x80
+_LONG_SIZES_BYTES = 2 * 4  # what the sizes of a key and a value can take beyond their first bytes
+_LONG_NUMBERS_BYTES = 8 + 11  # the same for a version, and the field of a lease
 _SAMPLE_STRIDE = 64
 _SAMPLES_PER_RUN = 32  # so a run has about 2,000 records
 
@@ -63,15 +64,13 @@ def key_leaves(view: MvccView) -> Iterator[Leaf | None]:
         yield None
         if not records:
             continue
-        sizes = payloads_bytes(records)
-        overhead_bytes = _most_overhead_bytes(records, max(sizes))
-        for part in slices.within(sizes, overhead_bytes, NODE_BYTES - PAGE.size):
+        sizes = _most_entry_bytes(records)
+        for part in slices.within(sizes, NODE_BYTES - PAGE.size):
             members = records[part]
             first = members[0]
             first_sub = sub + 1 if first.mod_revision == revision else 0
             name = REVISION.pack(first.mod_revision, b"_", first_sub) + (b"" if first.version else TOMBSTONE)
-            most_bytes = sum(sizes[part]) + len(members) * overhead_bytes
-            yield Leaf(name, most_bytes, partial(_entries, members, first_sub))
+            yield Leaf(name, sum(sizes[part]), partial(_entries, members, first_sub))
             revision = members[-1].mod_revision
             begins = bisect_left(members, revision, key=_mod_revision)
             sub = len(members) - 1 - begins + (0 if begins else first_sub)
@@ -100,14 +99,25 @@ def _by_revision(pieces: Iterable[list[KeptRecord]]) -> Iterator[list[KeptRecord
         yield sorted(runs.pop(), key=_mod_revision)
 
 
-def _most_overhead_bytes(records: list[KeptRecord], largest_bytes: int) -> int:
-    """Return the most that one of these records, in the order of revisions, takes beside its key and value."""
-    revision = records[-1].mod_revision
-    numbers = (largest_bytes, revision, revision, max([record.version for record in records]), largest_bytes)
-    lease_bytes = _LEASE_FIELD_BYTES if any(record.lease for record in records) else 0
-    return (
-        LEAF_ELEMENT.size + REVISION.size + sum(1 + len(varint(number)) for number in numbers) + lease_bytes
-    )
+def _most_entry_bytes(records: list[KeptRecord]) -> list[int]:
+    """Return the most that each of these records, which are in the order of their revisions, takes in a leaf."""
+    # Each field has a byte for its tag. In the usual entry, the two sizes and the version take one byte each.
+    usual_bytes = LEAF_ELEMENT.size + REVISION.size + 2 * (1 + len(varint(records[-1].mod_revision))) + 3 * 2
+    limit_bytes = usual_bytes + _ONE_BYTE_NUMBERS
+    return [
+        size_bytes
+        if type(record) is Record
+        and (size_bytes := len(record.key) + len(record.value) + usual_bytes) < limit_bytes
+        and record.version < _ONE_BYTE_NUMBERS
+        and not record.lease
+        else usual_bytes + _most_unusual_bytes(record)
+        for record in records
+    ]
+
+
+def _most_unusual_bytes(record: KeptRecord) -> int:
+    numbers_bytes = _LONG_NUMBERS_BYTES if record.lease or record.version >= _ONE_BYTE_NUMBERS else 0
+    return len(record.key) + record.value_bytes + _LONG_SIZES_BYTES + numbers_bytes
 
 
 def _entries(kept: list[KeptRecord], first_sub: int) -> Columns:

@@ -18,7 +18,6 @@ from isal.isal_zlib import crc32
 
 from balsa_base.program import scratch
 from balsa_base.program.scratch import ScratchFile, ScratchSpace
-from balsa_store.mvcc.log import Checksum
 from balsa_store.mvcc.messages import CompressedRecord, KeptRecord, Record
 from balsa_store.mvcc.sizes import MEMORY_OVERHEAD_BYTES
 
@@ -29,8 +28,8 @@ _READ_COST_BYTES = 4096  # One system call takes about as long as copying this m
 _SPARE_FILES = 2  # the oldest and the newest file are only partly used
 _MOST_FILES_SHARE = 2  # the files may take this multiple of the store's size
 
-# Mod revision, create revision, lease and size of the value; start, size and `Checksum` of what is stored.
-_ROW = Struct("<qqqIIIII")
+# Mod revision, create revision, lease and size of the value; start, size and CRC-32 of what is stored.
+_ROW = Struct("<qqqIIII")
 _ROW_BYTES = _ROW.size
 _pack_row = _ROW.pack
 _unpack_row = _ROW.unpack_from
@@ -86,11 +85,11 @@ class ColdRecord(msgspec.Struct, frozen=True, gc=False):
     def plain(self) -> Record:
         block = self.block
         row = _unpack_row(block.rows, self.number * _ROW_BYTES)
-        modified, created, lease, value_bytes, start, size_bytes, seed, checksum = row
+        modified, created, lease, value_bytes, start, size_bytes, checksum = row
         if block.offset is None:
             value = block.values[self.number]
         else:
-            value = block.file.read(block.offset + start, size_bytes, checksum, seed)
+            value = block.file.read(block.offset + start, size_bytes, checksum)
         if size_bytes < value_bytes:
             assert block.decompress is not None
             value = block.decompress(value)
@@ -114,9 +113,9 @@ def read_together(records: Sequence[KeptRecord]) -> list[Record]:
     for record in records:
         if type(record) is ColdRecord and (content := contents.get(id(block := record.block))):
             row = _unpack_row(block.rows, record.number * _ROW_BYTES)
-            modified, created, lease, value_bytes, start, size_bytes, seed, checksum = row
+            modified, created, lease, value_bytes, start, size_bytes, checksum = row
             value = content[start : start + size_bytes]
-            if crc32(value, seed) == checksum:  # Otherwise `plain` reads it again, and reports the damage.
+            if crc32(value) == checksum:  # Otherwise `plain` reads it again, and reports the damage.
                 if size_bytes < value_bytes and block.decompress is not None:
                     value = block.decompress(value)
                 plain_records.append(Record(record.key, value, created, modified, record.version, lease))
@@ -126,7 +125,7 @@ def read_together(records: Sequence[KeptRecord]) -> list[Record]:
 
 
 def _read_if_worthwhile(block: _Block, wanted_values: int) -> bytes:
-    _, _, _, _, last_start, last_bytes, _, _ = _unpack_row(block.rows, len(block.rows) - _ROW_BYTES)
+    _, _, _, _, last_start, last_bytes, _ = _unpack_row(block.rows, len(block.rows) - _ROW_BYTES)
     size_bytes = last_start + last_bytes
     if block.offset is None or size_bytes > wanted_values * _READ_COST_BYTES:
         return b""
@@ -188,7 +187,6 @@ class ColdValues:
             value_bytes,
             start,
             size_bytes,
-            0,
             crc32(stored),
         )
         block.values.append(stored)
@@ -197,9 +195,7 @@ class ColdValues:
             self._write(block)
         return ColdRecord(record.key, record.version, block, number)
 
-    def all_kept(
-        self, records: Sequence[Record | CompressedRecord], checksums: Sequence[Checksum], store_bytes: int
-    ) -> list[KeptRecord]:
+    def all_kept(self, records: Sequence[Record | CompressedRecord], store_bytes: int) -> list[KeptRecord]:
         """Return the records of a snapshot chunk as they are kept in memory: in a large store, their values go to a
         scratch file. Uncompressed values take a faster path, a block at a time.
         """
@@ -213,14 +209,12 @@ class ColdValues:
                 record for record in part if type(record) is Record and len(record.value) >= SMALL_VALUE_BYTES
             ]
             if len(plain) == len(part):
-                kept += self._kept_as_block(plain, checksums[start : start + _BLOCK_RECORDS], store_bytes)
+                kept += self._kept_as_block(plain, store_bytes)
             else:
                 kept += [self.kept(record, store_bytes) for record in part]
         return kept
 
-    def _kept_as_block(
-        self, records: list[Record], checksums: Sequence[Checksum], store_bytes: int
-    ) -> Sequence[KeptRecord]:
+    def _kept_as_block(self, records: list[Record], store_bytes: int) -> Sequence[KeptRecord]:
         values = [record.value for record in records]
         sizes = list(map(len, values))
         if self._room_bytes <= 0:
@@ -228,7 +222,6 @@ class ColdValues:
         self._room_bytes -= sum(sizes) + sum([len(record.key) + MEMORY_OVERHEAD_BYTES for record in records])
         if self._block is None:
             return records
-        checksums = checksums or [(0, crc32(value)) for value in values]
         rows = [
             _pack_row(
                 record.mod_revision,
@@ -237,12 +230,9 @@ class ColdValues:
                 size,
                 end - size,
                 size,
-                seed,
-                checksum,
+                crc32(record.value),
             )
-            for record, size, end, (seed, checksum) in zip(
-                records, sizes, accumulate(sizes), checksums, strict=True
-            )
+            for record, size, end in zip(records, sizes, accumulate(sizes), strict=True)
         ]
         self._write(block := _Block(self._block.file, bytearray().join(rows), values))
         return [

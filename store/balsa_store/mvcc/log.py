@@ -19,9 +19,6 @@ from isal.isal_zlib import crc32
 from balsa_store.mvcc.messages import KeptRecord, Record
 from balsa_store.mvcc.turnover import Turnover
 
-Checksum = tuple[int, int]
-"""The number from which a value's CRC-32 is continued, and the result."""
-
 _BLOCK_CHANGES = 1024
 _numbers = Struct("<qqqq")
 _mod_revision = attrgetter("mod_revision")
@@ -57,27 +54,23 @@ class RevisionLog:
         self._hashes.append(self.last_hash)
         self._records.append(kept or record)
 
-    def checksums(self, records: Sequence[Record]) -> list[Checksum]:
-        """Compute the log's rolling CRC-32 before and after each record's value, as if these records were appended
-        next.
-        """
-        checksums = []
+    def extend(self, records: Sequence[Record], kept: Sequence[KeptRecord]) -> None:
+        """Append several changes, which are stored in the form that they have in `kept`."""
         last = self.last_hash
         pack = _numbers.pack
-        for record in records:
-            seed = crc32(
-                pack(record.mod_revision, record.create_revision, record.version, record.lease) + record.key,
+        hashes = [
+            last := crc32(
+                pack(record.mod_revision, record.create_revision, record.version, record.lease)
+                + record.key
+                + record.value,
                 last,
             )
-            checksums.append((seed, last := crc32(record.value, seed)))
-        return checksums
-
-    def extend(self, records: Sequence[KeptRecord], checksums: Sequence[Checksum]) -> None:
-        """Append several changes to the log, with their hashes."""
-        self._records += records
-        self._hashes.extend([after for _, after in checksums])
+            for record in records
+        ]
+        self._hashes.fromlist(hashes)
+        self._records += kept
+        self.last_hash = last
         if records:
-            self.last_hash = self._hashes[-1]
             self.last_revision = records[-1].mod_revision
 
     def replace(self, position: int, record: KeptRecord) -> None:

@@ -16,19 +16,20 @@ DELETION_BYTES = 16  # A deletion counts this much, whatever its key.
 MEMORY_OVERHEAD_BYTES = 256  # in index, log and objects, measured with a million keys (CPython 3.11)
 
 
-def payloads_bytes(records: Sequence[KeptRecord]) -> list[int]:
-    """Return the size of each record's key and value together."""
+def with_overhead_bytes(records: Sequence[KeptRecord], overhead_bytes: int) -> list[int]:
+    """Return the size of each record's key and value, plus `overhead_bytes`."""
     return [
-        len(record.key) + (len(record.value) if type(record) is Record else record.value_bytes)
+        len(record.key)
+        + (len(record.value) if type(record) is Record else record.value_bytes)
+        + overhead_bytes
         for record in records
     ]
 
 
 def totals_bytes(records: Sequence[KeptRecord]) -> tuple[int, int]:
     """Return what these records count against the quota, and what they would take in memory in their plain form."""
-    payload_bytes = sum(payloads_bytes(records))
-    quota_bytes = payload_bytes + len(records) * RECORD_OVERHEAD_BYTES
-    for record in records:
-        if not record.version:
-            quota_bytes += DELETION_BYTES - RECORD_OVERHEAD_BYTES - len(record.key)
-    return quota_bytes, payload_bytes + len(records) * MEMORY_OVERHEAD_BYTES
+    as_values_bytes = sum(with_overhead_bytes(records, RECORD_OVERHEAD_BYTES))
+    deleted = [record.key for record in records if not record.version]
+    spared_bytes = sum(map(len, deleted)) + len(deleted) * (RECORD_OVERHEAD_BYTES - DELETION_BYTES)
+    uncounted_bytes = len(records) * (MEMORY_OVERHEAD_BYTES - RECORD_OVERHEAD_BYTES)
+    return as_values_bytes - spared_bytes, as_values_bytes + uncounted_bytes

@@ -48,9 +48,9 @@ def mapping(convert: Callable[[Sequence[_T]], list[_R]], items: Sequence[_T]) ->
     return converted
 
 
-def within(sizes: Sequence[int], overhead: int, limit: int) -> Iterator[slice]:
-    """Split items of these sizes, plus `overhead` each, into runs of at most `limit`, or of one item."""
-    ends = list(accumulate([size + overhead for size in sizes], initial=0))
+def within(sizes: Sequence[int], limit: int) -> Iterator[slice]:
+    """Split items of these sizes into runs of at most `limit`, or of one item."""
+    ends = list(accumulate(sizes, initial=0))
     start = 0
     while start < len(sizes):
         stop = max(bisect_right(ends, ends[start] + limit) - 1, start + 1)

@@ -20,13 +20,14 @@ from itertools import chain, islice
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec.structs import force_setattr
 
 from balsa_base.program.scratch import ScratchSpace
 from balsa_store.mvcc import slices
 from balsa_store.mvcc.log import RevisionLog
 from balsa_store.mvcc.messages import KeptRecord, Record
 from balsa_store.mvcc.query import plain
-from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES, payloads_bytes
+from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES, with_overhead_bytes
 from balsa_store.mvcc.store import MvccStore
 from balsa_store.mvcc.txn import Leases
 
@@ -133,7 +134,7 @@ class MvccView:
 
 def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
     """Split records into lists of about `CHUNK_BYTES` at most. A larger record gets a list of its own."""
-    for part in slices.within(payloads_bytes(records), RECORD_OVERHEAD_BYTES, CHUNK_BYTES):
+    for part in slices.within(with_overhead_bytes(records, RECORD_OVERHEAD_BYTES), CHUNK_BYTES):
         yield plain(records[part])
     if not records:
         yield []  # The keys that were scanned for nothing are a step of their own.
@@ -206,6 +207,7 @@ def _decode_next_chunk(chunks: Iterator[bytes]) -> Chunk:
 
 def _load_base(store: MvccStore, records: Sequence[Record]) -> None:
     """Add a snapshot's records to the key index, each as the oldest version of its key."""
+    _share_revisions(records)
     try:
         kept = store.all_kept(records)
     except struct.error as error:
@@ -217,15 +219,15 @@ def _load_base(store: MvccStore, records: Sequence[Record]) -> None:
 
 def _replay(store: MvccStore, records: Sequence[Record]) -> None:
     """Add a snapshot's changes to the revision log and the key index, in bulk: this is most of a start's time."""
-    newest = store.revision
-    if beyond := [record.mod_revision for record in records if not 0 < record.mod_revision <= newest]:
-        raise Damaged(f"the snapshot has a change at revision {beyond[0]}, beyond its own")
+    for outer in (*records[:1], *records[-1:]):  # The changes are in the order of their revisions.
+        if not 0 < outer.mod_revision <= store.revision:
+            raise Damaged(f"the snapshot has a change at revision {outer.mod_revision}, beyond its own")
+    _share_revisions(records)
     try:
-        checksums = store.log.checksums(records)
-        kept = store.all_kept(records, checksums)
+        kept = store.all_kept(records)
+        store.log.extend(records, kept)
     except struct.error as error:
         raise Damaged("a change in the snapshot has impossible numbers") from error
-    store.log.extend(kept, checksums)
     store.count(records)
     for record in store.index.insert_new_keys(kept):
         if record.version == 0 and store.index.at(record.key, record.mod_revision - 1) is None:
@@ -238,6 +240,14 @@ def _replay(store: MvccStore, records: Sequence[Record]) -> None:
             store.index.insert(record)
         except (AssertionError, ValueError) as error:
             raise Damaged(f"the snapshot contradicts itself at revision {record.mod_revision}") from error
+
+
+def _share_revisions(records: Sequence[Record]) -> None:
+    """Make equal revisions of a decoded record one object, as they are after a put. That saves a tenth of the
+    memory of a small key."""
+    for record in records:
+        if record.create_revision == record.mod_revision:
+            force_setattr(record, "create_revision", record.mod_revision)
 
 
 def _check_end(store: MvccStore, end: Chunk, count: int) -> None:

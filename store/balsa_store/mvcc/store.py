@@ -27,7 +27,7 @@ from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdValues
 from balsa_store.mvcc.compression import Compression
 from balsa_store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
 from balsa_store.mvcc.index import KeyIndex
-from balsa_store.mvcc.log import Checksum, RevisionLog
+from balsa_store.mvcc.log import RevisionLog
 from balsa_store.mvcc.messages import (
     CompactionRequest,
     CompactionResponse,
@@ -268,18 +268,17 @@ class MvccStore:
             return record
         return self.cold.kept(self.compression.kept(record, self.plain_bytes), self.plain_bytes)
 
-    def all_kept(self, records: Sequence[Record], checksums: Sequence[Checksum] = ()) -> list[KeptRecord]:
+    def all_kept(self, records: Sequence[Record]) -> list[KeptRecord]:
         """Return a snapshot chunk's records as this store keeps them: plain, compressed or in a scratch file.
 
-        `checksums` are those of the values, if known. Values that go to a file are not compressed: that would
-        more than double the time of a start.
+        Values that go to a file are not compressed: that would more than double the time of a start.
         """
         if max([len(record.value) for record in records], default=0) < SMALL_VALUE_BYTES:
             return list(records)
         compressed = self.compression.kept
         size_bytes = self.plain_bytes
         held = records if self.cold.has_file else [compressed(record, size_bytes) for record in records]
-        return self.cold.all_kept(held, checksums, size_bytes)
+        return self.cold.all_kept(held, size_bytes)
 
     def release_some(self, limit: int) -> bool:
         """Free about `limit` compacted changes, and return False when there is nothing more to do. The changes of
@@ -454,7 +453,7 @@ class MvccStore:
                 self.leases.detach(lease, record.key)
         deletions = [Record(key, b"", 0, revision, 0) for key in keys]
         self.index.insert_deletions(deletions)
-        self.log.extend(deletions, self.log.checksums(deletions))
+        self.log.extend(deletions, deletions)
         self.count(deletions)
         self._events += map(Event, deletions, previous)
         return previous

@@ -37,15 +37,18 @@ def key_values(records: Iterable[Record]) -> list[bytes]:
     encoded = []
     join = b"".join
     varints = VARINTS
-    key_bytes = value_bytes = version = -1
-    head = tail = b""
+    key_bytes = value_bytes = version = revision = -1
+    head = modified = tail = b""
     for record in records:
         key = record.key
         value = record.value
         at = record.mod_revision
         if len(key) != key_bytes:
             head = b"\x0a" + varints[key_bytes := len(key)]
-        created = modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
+        if at != revision:
+            revision = at
+            modified = _LOW_BITS[at & 0x7F] + varints[at >> 7] if at > 0x7F else varints[at]
+        created = modified
         if len(value) != value_bytes or record.version != version:
             value_bytes = len(value)
             version = record.version

@@ -96,6 +96,14 @@ def test_deleting_all_keys_adds_less_than_half_to_the_usage(value):
     assert before_bytes < store.size_bytes < 1.5 * before_bytes
 
 
+@pytest.mark.parametrize("version", [127, 128, 2**62])
+def test_a_leaf_has_room_for_any_version(version):
+    store = snapshot.rebuild(9, 9, [Record(b"key", b"value", 2, 3, version)], [], LeaseTable())
+    assert entries_of(etcd_keys.key_leaves(MvccView(store))) == [
+        (revision(3), record(b"key", b"value", 2, 3, version))
+    ]
+
+
 def test_fields_in_another_order_are_read_too():
     data = record(b"", b"value", 2, 3, 2) + record(b"key", b"", 0, 0, 0)
     assert list(etcd_keys.records([(revision(3), data)])) == [Record(b"key", b"value", 2, 3, 2)]

@@ -30,7 +30,7 @@ def one_by_one(values, records, store_bytes=LARGE):
 
 
 def together(values, records, store_bytes=LARGE):
-    return values.all_kept(records, (), store_bytes)
+    return values.all_kept(records, store_bytes)
 
 
 def is_written(kept):

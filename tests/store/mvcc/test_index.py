@@ -77,7 +77,7 @@ def test_changes_that_are_added_together_hash_as_they_do_one_by_one() -> None:
     for each in records:
         one_by_one.append(each)
     for part in ([], records[:2], [], records[2:]):
-        together.extend(part, together.checksums(part))
+        together.extend(part, part)
     assert (together.last_hash, together.last_revision) == (one_by_one.last_hash, 7)
     assert (together.slice(2, 5), together.slice(3, 5)) == (records[2:], [])
 

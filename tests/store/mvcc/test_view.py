@@ -101,3 +101,11 @@ def test_a_compaction_at_a_revision_without_changes_empties_the_log() -> None:
         while store.release_some(100):
             pass
     assert not store.log.slice(0, 1)
+
+
+def test_a_loaded_record_holds_its_revision_once():
+    store = filled()
+    store.revision = 1000  # Python shares only small numbers by itself.
+    store.put(PutRequest(b"key"))
+    record = finished(loading(MvccView(store).chunks(), LeaseTable())).index.current(b"key")
+    assert record.create_revision is record.mod_revision
