@@ -382,7 +382,9 @@ def connection_of(transport: object) -> ClientConnection:
     """Return a protocol's client connection. A protocol that runs on a bare transport gets an unobserved one."""
     if isinstance(transport, ClientConnection):
         return transport
-    return ClientConnection(Traffic(), _NO_PROTOCOL, Client(""))
+    unobserved = ClientConnection(Traffic(), _NO_PROTOCOL, Client(""))
+    unobserved.below = cast(asyncio.Transport, transport)
+    return unobserved
 
 
 def _outcome_of(error: BaseException) -> str:
