@@ -1,1 +1,1 @@
-"""An ordinary user's first hour with Balsa on an emulated Debian machine. See docs/maintainers/hosts.md."""
+"""An ordinary user's first hour with Balsa on an emulated Debian machine. See README.md."""

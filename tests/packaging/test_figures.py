@@ -26,7 +26,15 @@ STATED = {
         "10 years": (3650 * DAY, "balsa_certs.ca:CA_LIFETIME"),
         "the wall clock every 30 s": (30, "balsa_launcher.supervisor.loop:HOUSEKEEPING_S"),
     },
+    "guides/monitoring.md": {
+        "repeats within 10 s": (10, "balsa_store.raft.core.events:REPEAT_S"),
+        "logged again once a minute": (MINUTE, "balsa_store.raft.core.events:REMIND_S"),
+        "the last 64 entries": (64, "balsa_store.raft.core.view:MAX_ENTRIES"),
+        "its last 16 terms": (16, "balsa_store.raft.core.view:MAX_TERMS"),
+        "the last 32 of the messages": (32, "balsa_store.raft.core.events:MAX_EVENTS"),
+    },
     "reference/store.md": {
+        "segments of 16 MiB": (16 * MIB, "balsa_store.raft.config:Limits.segment_bytes"),
         "its value and 40 bytes": (40, "balsa_store.mvcc.sizes:RECORD_OVERHEAD_BYTES"),
         "A deletion counts 16 bytes": (16, "balsa_store.mvcc.sizes:DELETION_BYTES"),
         "takes about 256 bytes": (256, "balsa_store.mvcc.sizes:MEMORY_OVERHEAD_BYTES"),
@@ -57,7 +65,7 @@ STATED = {
         ),
     },
     "guides/chaos.md": {"20 times a second": (0.05, "balsa_tools.chaos.store_check:PAUSE_S")},
-    "maintainers/chaos.md": {
+    "reference/chaos-runs.md": {
         "silent for half a second": (0.5, "balsa_node.proxy.userspace_tcp:BACKEND_TIMEOUT_S"),
     },
     "guides/dashboard.md": {
@@ -66,12 +74,19 @@ STATED = {
         "their CPU time, once a second": (1, "balsa_tools.dashboard.machine:INTERVAL_S"),
         "20 times a second": (0.05, "balsa_tools.dashboard.probe:INTERVAL_S"),
     },
-    "guides/troubleshooting.md": {"a week by default": (7 * DAY, "balsa_node.agent.ended_logs:KEEP_S")},
+    "guides/troubleshooting.md": {
+        "pause for up to 5 s": (5, "balsa_tools.snapshots.restore:LONGEST_PAUSE_S"),
+        "a week by default": (7 * DAY, "balsa_node.agent.ended_logs:KEEP_S"),
+    },
     "guides/operators.md": {
         "which is 2 s": (2, "balsa_tools.sweep.settings:Settings.settle_s"),
         "70 s, for a late retry": (70, "balsa_tools.sweep.settings:Settings.patience_s"),
     },
     "guides/restarts.md": {
+        "get 7 s more": (7, "balsa_node.ingress.main:DRAIN_S"),
+        "reconnect for 1 s": (1, "balsa_node.ingress.server:PARTING_S"),
+        "does so after 1 s": (1, "balsa_node.proxy.shared_listener:_STICKY_NEGLECT_S"),
+        "have waited for 0.2 s": (0.2, "balsa_node.proxy.shared_listener:_NEGLECT_S"),
         "still blocked after a minute": (MINUTE, "balsa_launcher.supervisor.rolling:TIMEOUT_S"),
     },
     "guides/several-machines.md": {
@@ -79,21 +94,12 @@ STATED = {
         "an MTU of 1,500 bytes": (1500 - 50, "balsa_launcher.cluster_spec:MTU_BYTES"),
     },
     "guides/time-travel.md": {
+        "writes the journal, once a second": (1, "balsa_control_plane.apiserver.recording.recorder:FLUSH_S"),
         "one a minute": (MINUTE, "balsa_control_plane.apiserver.recording.follower:HEARTBEAT_INTERVAL_S"),
     },
-    "maintainers/lifecycle.md": {
-        "pause for up to 5 s": (5, "balsa_tools.snapshots.restore:LONGEST_PAUSE_S"),
-        "get 7 s more": (7, "balsa_node.ingress.main:DRAIN_S"),
-        "the ingress for 1 s": (1, "balsa_node.ingress.server:PARTING_S"),
-        "does so after 1 s": (1, "balsa_node.proxy.shared_listener:_STICKY_NEGLECT_S"),
-        "have waited for 0.2 s": (0.2, "balsa_node.proxy.shared_listener:_NEGLECT_S"),
-    },
-    "maintainers/nodes.md": {
+    "reference/machines.md": {
         "four times a second": (0.25, "balsa_node.runtime.process.shim.memory_watch:MIN_INTERVAL_S"),
         "down to every 2 s": (2, "balsa_node.runtime.process.shim.memory_watch:MAX_INTERVAL_S"),
-    },
-    "maintainers/apiserver.md": {
-        "writes the journal, once a second": (1, "balsa_control_plane.apiserver.recording.recorder:FLUSH_S"),
     },
     "maintainers/adr/large-members.md": {
         "Beyond 4 MiB of data": (4 * MIB, "balsa_store.mvcc.compression:SMALL_STORE_BYTES"),
@@ -103,17 +109,6 @@ STATED = {
     },
     "maintainers/adr/several-servers.md": {
         "does not finish within 180 s": (180, "balsa_launcher.lifecycle.shared:FOLLOW_TIMEOUT_S"),
-    },
-    "maintainers/store.md": {
-        "repeats within 10 s": (10, "balsa_store.raft.core.events:REPEAT_S"),
-        "logged again once a minute": (MINUTE, "balsa_store.raft.core.events:REMIND_S"),
-        "the last 64 entries": (64, "balsa_store.raft.core.view:MAX_ENTRIES"),
-        "its last 16 terms": (16, "balsa_store.raft.core.view:MAX_TERMS"),
-        "the last 32 of the messages": (32, "balsa_store.raft.core.events:MAX_EVENTS"),
-        "three times as long as recent answers": (3, "balsa_base.program.timeouts:HEADROOM"),
-        "up to 2 s, before it asks another": (2, "balsa_store.client.failover:READ_ATTEMPT_S"),
-        "has not answered for a second": (1, "balsa_store.client.failover:_BRIEF_ATTEMPT_S"),
-        "segments of 16 MiB": (16 * MIB, "balsa_store.raft.config:Limits.segment_bytes"),
     },
 }
 

@@ -197,7 +197,7 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
         return f"The machines' clocks differ: {min(skews)}. Set the wrong clock, and type `balsa up` there."
     return (
         f"The store has no majority: no answer from {join_with_and(sorted(silent))}. "
-        "Start their machines with `balsa up`; if they are lost, see docs/guides/high-availability.md."
+        "Start their machines with `balsa up`; if they are lost, see docs/guides/store-recovery.md."
     )
 
 

@@ -1,4 +1,4 @@
-"""The differences from nginx that may stay. docs/reference/differences.md describes them."""
+"""The differences from nginx that may stay. docs/guides/ingress.md describes them."""
 
 from __future__ import annotations
 

@@ -115,7 +115,7 @@ OF_SPEED = (
         when=r"^(?=.*set_deadline\(1\))(?=.*'phase': 'Pending')(?=.*Warning FailedMount)",
     ),
 )
-# docs/reference/differences.md lists these as known gaps.
+# docs/reference/compatibility.md lists these as known gaps.
 OPEN = (
     Known(
         r"^\.status\.conditions\.PodReadyToStartContainers\.status: False ≠ True"
