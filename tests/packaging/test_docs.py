@@ -18,11 +18,18 @@ PAGES = [
     ROOT / "CHANGELOG.md",
     ROOT / "CONTRIBUTING.md",
     *sorted(ROOT.glob("docs/**/*.md")),
+    *sorted(ROOT.glob("tests/*/README.md")),
 ]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 MAX_PICTURE_BYTES = 150_000
+WITH_HISTORY = ("CHANGELOG.md", "docs/maintainers/formats.md", "docs/maintainers/adr/")
+
+
+def old_releases(text: str) -> list[str]:
+    """Return the mentions of releases before 0.8.0. A short one needs a word, because 0.5 is often a time."""
+    return re.findall(r"(?<![\w.])v?0\.[1-7]\.0(?!\.?\d)|(?:Balsa|[Rr]elease) 0\.[1-7](?!\.?\d)", text)
 
 
 def anchors(page: Path) -> set[str]:
@@ -49,6 +56,38 @@ def test_the_guides_stay_together_in_the_wheel() -> None:
         for link in LINK.findall(CODE.sub("", page.read_text())):
             if "://" not in link:
                 assert (page.parent / link.partition("#")[0]).resolve().is_relative_to(ROOT / "docs"), link
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_only_the_pages_with_a_history_name_old_releases(page: Path) -> None:
+    if not page.relative_to(ROOT).as_posix().startswith(WITH_HISTORY):
+        assert old_releases(page.read_text()) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("From 0.7.0 or earlier", ["0.7.0"]),
+        ("It passed on 0.6.0.", ["0.6.0"]),
+        ("| suite | 0.1.0 | the tag v0.3.0 |", ["0.1.0", "v0.3.0"]),
+        ("Balsa 0.5 ignores it, as does release 0.4.", ["Balsa 0.5", "release 0.4"]),
+        ("Balsa 0.8.0, 0.9.0 and 0.10.0", []),
+        ("10.1.0.0, 10.0.1.0 and 0.0.0.0 after 0.5 s, with Kueue 0.17.0", []),
+    ],
+)
+def test_what_counts_as_an_old_release(text: str, expected: list[str]) -> None:
+    assert old_releases(text) == expected
+
+
+def test_every_page_that_the_source_names_exists() -> None:
+    """Messages and docstrings send their readers to pages, which links alone would not keep alive."""
+    named = {
+        name
+        for source in ROOT.glob("*/balsa_*/**/*.py")
+        for name in re.findall(r"\bdocs/(?:guides|reference|maintainers)/[\w/-]+\.md\b", source.read_text())
+    }
+    assert "docs/guides/store-recovery.md" in named
+    assert [name for name in sorted(named) if not (ROOT / name).exists()] == []
 
 
 def test_every_command_and_flag_of_up_is_described() -> None:
