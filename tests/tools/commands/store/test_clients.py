@@ -14,7 +14,7 @@ from balsa_store.client import Compare, StoreClient, lock_queue
 from balsa_store.client.live_clients import WatchState
 from balsa_store.client.request_record import Client
 from balsa_store.client.types import PutOp
-from balsa_tools.commands import parser, suggestions
+from balsa_tools.commands import history, parser, store, suggestions
 from balsa_tools.commands.store.guard import Guard
 from balsa_tools.why import render, watchers
 from tests.store.members import running_cluster
@@ -46,6 +46,12 @@ async def shell(in_process, tmp_path, tls, capsys, monkeypatch):
         StoreClient(cluster.urls, own_client.marked(tls.client_context())) as own,
     ):
         yield SimpleNamespace(cluster=cluster, user=user, own=own, begin=begin, run=run, documents=documents)
+
+
+def test_the_history_of_a_key_is_that_of_the_store_command(monkeypatch):
+    monkeypatch.setattr(store, "run", lambda args: (args.action, args.key, args.other_keys))
+    args = parser._parse(["history", "key/app/a"])
+    assert history.run(args) == ("history", b"app/a", (b"/app/a",))
 
 
 async def test_history_names_each_writer_before_and_after_a_compaction(shell):
