@@ -1,4 +1,4 @@
-# Balsa in a container, for macOS, Windows and CI. docs/guides/container.md says how to run it.
+# Balsa in a container, for macOS, Windows and CI. docs/guides/installation.md says how to run it.
 FROM debian:13-slim AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates gcc libc6-dev python3-dev python3-venv
 COPY . /source

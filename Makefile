@@ -168,5 +168,5 @@ clean: down ## delete everything that was installed and built
 	@$(INSTALL) $*
 
 on-linux:
-	@test "$$(uname -s)" = Linux || { printf '%s\n' "A cluster needs Linux. Run Balsa in a container: see docs/guides/container.md" \
+	@test "$$(uname -s)" = Linux || { printf '%s\n' "A cluster needs Linux. Run Balsa in a container: see docs/guides/installation.md" \
 		"Only balsa envtest runs on this system; for that, run: pipx install ." >&2; exit 1; }

@@ -287,7 +287,7 @@ def test_without_linux_nothing_is_installed(checkout, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     done = checkout.make("up")
     assert (done.returncode, checkout.asked()) == (2, [])
-    assert "docs/guides/container.md" in done.stderr
+    assert "docs/guides/installation.md" in done.stderr
 
 
 def test_the_installer_runs_without_make(checkout):

@@ -1,4 +1,4 @@
-"""The control plane on three machines, as docs/guides/high-availability.md has it. The third one is rootless.
+"""The control plane on three machines, as docs/guides/several-machines.md has it. The third one is rootless.
 
 The tests of the first cluster follow one another: it grows, loses machines, and shrinks again.
 """

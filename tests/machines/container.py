@@ -14,7 +14,7 @@ from tests.machines.payload import CHECKOUT
 from tests.machines.scenarios import ENFORCED, Laptop
 from tests.machines.shell import Shell
 
-_GUIDE = CHECKOUT / "docs/guides/container.md"
+_GUIDE = CHECKOUT / "docs/guides/installation.md"
 _ARCHIVE = "balsa-image.tar"
 # The guide's machine trusts a public CA; this one's registry has a CA of its own.
 _TRUSTING = "--volume /srv/public.crt:/etc/ssl/certs/ca-certificates.crt:ro"

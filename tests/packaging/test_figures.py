@@ -58,12 +58,6 @@ STATED = {
         "`timeout` (10 s;": (10, "balsa_tools.bench.connection:REQUEST_TIMEOUT_S"),
         "60 s for a list": (60, "balsa_tools.bench.loads.api:LIST_TIMEOUT_S"),
     },
-    "guides/losing-a-node.md": {
-        "silent for 50 seconds": (
-            50,
-            "balsa_control_plane.controllers.context:Options.node_monitor_grace_period_s",
-        ),
-    },
     "guides/chaos.md": {"20 times a second": (0.05, "balsa_tools.chaos.store_check:PAUSE_S")},
     "reference/chaos-runs.md": {
         "silent for half a second": (0.5, "balsa_node.proxy.userspace_tcp:BACKEND_TIMEOUT_S"),
@@ -83,6 +77,10 @@ STATED = {
         "70 s, for a late retry": (70, "balsa_tools.sweep.settings:Settings.patience_s"),
     },
     "guides/restarts.md": {
+        "silent for 50 seconds": (
+            50,
+            "balsa_control_plane.controllers.context:Options.node_monitor_grace_period_s",
+        ),
         "get 7 s more": (7, "balsa_node.ingress.main:DRAIN_S"),
         "reconnect for 1 s": (1, "balsa_node.ingress.server:PARTING_S"),
         "does so after 1 s": (1, "balsa_node.proxy.shared_listener:_STICKY_NEGLECT_S"),
