@@ -93,9 +93,24 @@ class Calls:
         try:
             yield
         finally:
-            del self._open_streams[stream]
-            self._received[name] += stream.received_messages
-            self._sent[name] += stream.sent_messages
+            self._add_messages(name, stream)
+
+    def open_stream(self, name: str, stream: CountedStream) -> float:
+        """Count the start of a stream that no coroutine spans, and return the time for `close_stream`."""
+        self._started[name] += 1
+        self._open_streams[stream] = name
+        return time.perf_counter()
+
+    def close_stream(self, name: str, stream: CountedStream, code: Code, began: float) -> None:
+        self._add_messages(name, stream)
+        self._handled[name][code] += 1
+        if self._times is not None:
+            self._times[name].observe(time.perf_counter() - began)
+
+    def _add_messages(self, name: str, stream: CountedStream) -> None:
+        del self._open_streams[stream]
+        self._received[name] += stream.received_messages
+        self._sent[name] += stream.sent_messages
 
     def collect(self) -> Iterator[Metric]:
         started = CounterMetricFamily("grpc_server_started", "Calls that began.", labels=LABELS)

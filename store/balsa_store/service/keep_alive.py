@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from itertools import islice
 
-from balsa_store.errors import TimedOut
+from balsa_store.errors import NoLeader, TimedOut
 from balsa_store.mvcc.errors import LeaseNotFound, RequestError
 from balsa_store.service.leader_check import LeaderCheck, require_leader_after_election
 from balsa_store.service.service import StoreService
@@ -35,7 +35,6 @@ async def renewals(
     """
     if wants_leader:
         await require_leader_after_election(service)
-    # `KeepAliveOnce` opens a stream for each renewal and wants no leader, so that case sets nothing up.
     leader = LeaderCheck.started(service, wake) if wants_leader else None
     try:
         while not has_ended():
@@ -46,34 +45,36 @@ async def renewals(
                 await wake.wait()
                 continue
             if leader is None:
-                results, error = await _renew_batch(service, ids)
+                results, error = await renew_batch(service, ids)
             else:
                 await require_leader_after_election(service)
-                results, error = await leader.unless_failed(_renew_batch(service, ids))
+                results, error = await leader.unless_failed(renew_batch(service, ids))
             if results:
                 yield results
             if error is not None:
                 raise error
-    except TimedOut:
-        service.require_leader()
-        raise
     finally:
         if leader is not None:
             leader.stop()
 
 
-async def _renew_batch(
-    service: StoreService, ids: list[int]
-) -> tuple[list[LeaseResult], RequestError | None]:
-    """Return the results up to the first renewal that fails, and its error. Raises RequestError if all fail."""
-    if together := await service.renew_together(ids):
-        return together, None
+async def renew_batch(service: StoreService, ids: list[int]) -> tuple[list[LeaseResult], RequestError | None]:
+    """Return the results up to the first renewal that fails, and its error."""
+    try:
+        if together := await service.renew_together(ids):
+            return together, None
+    except RequestError as error:
+        return [], _for_client(service, error)
     results: list[LeaseResult] = []
     for outcome in await _renew_all(service, ids):
         if isinstance(outcome, RequestError):
-            return results, outcome
+            return results, _for_client(service, outcome)
         results.append(outcome)
     return results, None
+
+
+def _for_client(service: StoreService, error: RequestError) -> RequestError:
+    return NoLeader() if isinstance(error, TimedOut) and not service.has_leader else error
 
 
 async def _renew_all(service: StoreService, ids: list[int]) -> list[LeaseResult | RequestError]:

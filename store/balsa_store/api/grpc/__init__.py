@@ -7,5 +7,5 @@ events, keepalive   its events, and its limit on pings
 compression   expands messages that come with gzip                             (pure)
 requests, responses   etcd's messages: field numbers of what comes and what goes   (pure)
 server      the asyncio protocol: one task per `call`
-unary, watch, streams   what each method of etcd's services does; `auth_rows` for Auth, Lock and Election
+unary, watch, renewals, streams   what each method of etcd's services does; `auth_rows` for Auth, Lock and Election
 """

@@ -10,6 +10,7 @@ import re
 from struct import Struct
 from typing import Protocol
 
+from balsa_base.program import logs
 from balsa_store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, trailers
 from balsa_store.errors import MessageTooLarge, TextError
 from balsa_store.mvcc.errors import Code, RequestError
@@ -22,6 +23,7 @@ SEND_QUEUE_BYTES = 64 * 1024  # a sender waits while its stream has this much qu
 _TIMEOUT = re.compile(rb"(\d{1,8})([HMSmun])")
 _UNITS_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 
+_log = logs.get("grpc")
 
 Answer = bytes | list[bytes]
 """The message of a unary call. A long one stays in pieces, since joining them would double its memory."""
@@ -55,10 +57,16 @@ class MessageError(TextError):
     code = Code.INTERNAL
 
 
-class _Connection(Protocol):
+class Internal(RequestError):
+    code = Code.INTERNAL
+    message = "internal error"
+
+
+class CallConnection(Protocol):
     peer_name: str
     client: ClientConnection
 
+    def release(self, call: Call) -> None: ...
     def consumed(self, stream_id: int, size_bytes: int) -> None: ...
     def expanded(self, message: bytes, encoding: bytes, limit_bytes: int) -> bytes: ...
     def send_headers(self, stream_id: int, block: bytes) -> None: ...
@@ -71,7 +79,7 @@ class Call:
     received_messages = 0
     sent_messages = 0  # Whoever calls `send_framed` adds to this.
 
-    def __init__(self, connection: _Connection, stream_id: int, head: Head, extra_bytes: int = 0) -> None:
+    def __init__(self, connection: CallConnection, stream_id: int, head: Head, extra_bytes: int = 0) -> None:
         self._max_bytes = MAX_MESSAGE_BYTES + extra_bytes
         self.head = head
         self.stream_id = stream_id
@@ -96,6 +104,13 @@ class Call:
         self.reset = True
         self.wake.set()
         self.on_drained()
+        self._cancel()
+
+    def interrupt(self) -> None:
+        """End the call if it might never end by itself, because the server stops."""
+        self._cancel()
+
+    def _cancel(self) -> None:
         if self.blocking and self.task is not None:
             self.task.cancel()
 
@@ -205,6 +220,16 @@ class Call:
     def finish(self) -> None:
         self.start()
         self._connection.end(self.stream_id, TRAILERS_OK)
+
+    def end_with(self, error: Exception) -> Code:
+        """End the call because its handler has raised an exception, and return the call's status."""
+        if isinstance(error, CallReset):
+            return Code.CANCELLED
+        if not isinstance(error, RequestError):
+            _log.exception("a call failed", path=self.head.path.decode("latin-1"))
+            error = Internal()
+        self.fail(error)
+        return error.code
 
     def fail(self, error: RequestError) -> None:
         """End the call with an error status. If nothing was sent yet, headers and trailers form one block."""

@@ -17,7 +17,7 @@ from balsa_base.transport import tcp_keepalive
 from balsa_base.transport.http2_frames import PREFACE
 from balsa_store import own_client
 from balsa_store.api.call_metrics import Calls
-from balsa_store.api.grpc import streams
+from balsa_store.api.grpc import renewals, streams
 from balsa_store.api.grpc.auth_rows import MAY_BLOCK
 from balsa_store.api.grpc.call import Answer, Call
 from balsa_store.api.grpc.header_block import Head
@@ -37,10 +37,11 @@ FIRST_BYTES_TIMEOUT_S = 10.0
 Stream = Callable[[StoreService, Call], Awaitable[None]]
 
 
+_KEEP_ALIVE = f"/{renewals.NAME}".encode()
 STREAMS: dict[bytes, Stream] = {
     b"/etcdserverpb.KV/RangeStream": streams.range_stream,
     b"/etcdserverpb.Watch/Watch": watch,
-    b"/etcdserverpb.Lease/LeaseKeepAlive": streams.keep_alive,
+    _KEEP_ALIVE: renewals.with_leader,
     b"/etcdserverpb.Maintenance/Snapshot": streams.snapshot,
     b"/v3electionpb.Election/Observe": streams.observe,
     b"/grpc.health.v1.Health/Watch": streams.watch_health,
@@ -83,6 +84,12 @@ class GrpcMethods:
         self.short: dict[bytes, ShortMethod] = {
             path: partial(calls.count, path[1:].decode(), self._short, UNARY[path]) for path in SHORT
         }
+
+    def open_taskless(self, connection: GrpcConnection, stream_id: int, head: Head) -> Call | None:
+        if head.path != _KEEP_ALIVE or head.wants_leader:
+            return None
+        service = self._for_caller(head, connection.peer_name, "stream")
+        return renewals.Renewals(connection, stream_id, head, service, self._calls)
 
     def _short(
         self, row: Row, connection: GrpcConnection, stream_id: int, head: Head, message: bytes
@@ -135,7 +142,11 @@ class ProtocolSelector(asyncio.Protocol):
         protocol: asyncio.Protocol = self._server.protocol()
         if speaks_http2 and self._methods is not None:
             protocol = GrpcConnection(
-                self._server, self._methods.by_path, self._methods.short, self._server.peer_name(transport)
+                self._server,
+                self._methods.by_path,
+                self._methods.short,
+                self._methods.open_taskless,
+                self._server.peer_name(transport),
             )
         else:  # HTTP/1.1 has no ping that would end the watch or the wait of a client that has vanished.
             tcp_keepalive.enable(transport, idle_s=30, interval_s=15, probes=9)

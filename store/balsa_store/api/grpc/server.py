@@ -1,6 +1,7 @@
 """The asyncio protocol around an HTTP/2 `Connection`: one `Call` and one task per request.
 
-A short call needs neither: it concerns keys or a lease, and its one message came together with its head.
+A short call needs neither: it concerns keys or a lease, and its one message came together with its head. Most
+streams of renewals need no task either.
 
 What is written in one turn of the event loop goes out in one piece. Bounds: the connection's streams and
 windows, what waits to be sent and what is buffered of requests; a client beyond them is refused, or cut off
@@ -16,7 +17,7 @@ from typing import cast
 from balsa_base.program import eager, logs
 from balsa_base.transport.http2_frames import ErrorCode
 from balsa_store.api.grpc import compression
-from balsa_store.api.grpc.call import PREFIX_BYTES, Answer, Call, CallReset, framed_answer, is_one_message
+from balsa_store.api.grpc.call import PREFIX_BYTES, Answer, Call, Internal, framed_answer, is_one_message
 from balsa_store.api.grpc.connection import Connection
 from balsa_store.api.grpc.events import (
     ConnectionFailed,
@@ -50,15 +51,12 @@ log = logs.get("grpc")
 Method = Callable[[Call], Awaitable[None]]
 # It takes the connection, the ID of the stream, the head and the message.
 ShortMethod = Callable[["GrpcConnection", int, Head, bytes], Awaitable[Answer]]
+# It returns a call that needs no task, or None if the call with this head needs one.
+Opener = Callable[["GrpcConnection", int, Head], Call | None]
 
 
 class Unknown(TextError):
     code = Code.UNIMPLEMENTED
-
-
-class Internal(RequestError):
-    code = Code.INTERNAL
-    message = "internal error"
 
 
 class GrpcConnection(asyncio.Protocol):
@@ -67,11 +65,13 @@ class GrpcConnection(asyncio.Protocol):
         server: Server,
         methods: Mapping[bytes, Method],
         short: Mapping[bytes, ShortMethod],
+        open_taskless: Opener,
         peer_name: str = "",
     ) -> None:
         self._server = server
         self._methods = methods
         self._short = short
+        self._open_taskless = open_taskless
         self._http = Connection(extra_bytes=server.extra_request_bytes)
         self._calls: dict[int, Call] = {}
         self._transport: asyncio.Transport | None = None
@@ -196,16 +196,16 @@ class GrpcConnection(asyncio.Protocol):
         if not head.headers.get(b"content-type", b"").startswith(b"application/grpc"):
             self._http.end(stream_id, refusal(415))
             return
-        call = Call(self, stream_id, head, self._server.extra_request_bytes)
         method = self._methods.get(head.path)
-        if method is None:
-            call.fail(_unknown(head.path))
-        elif self._http.sender.queued_bytes > QUEUE_BYTES or self._buffered_bytes > BUFFER_BYTES:
-            call.fail(TooManyRequests())
-        else:
-            self._calls[stream_id] = call
-            self._http.running += 1
+        is_full = self._http.sender.queued_bytes > QUEUE_BYTES or self._buffered_bytes > BUFFER_BYTES
+        if method is None or is_full:
+            Call(self, stream_id, head).fail(TooManyRequests() if method else _unknown(head.path))
+            return
+        if (call := self._open_taskless(self, stream_id, head)) is None:
+            call = Call(self, stream_id, head, self._server.extra_request_bytes)
             call.task = self._loop.create_task(self._run(call, method))
+        self._calls[stream_id] = call
+        self._http.running += 1
 
     def _on_data(self, event: DataReceived) -> None:
         call = self._calls.get(event.stream_id)
@@ -217,22 +217,20 @@ class GrpcConnection(asyncio.Protocol):
         try:
             if not call.reset:  # A reset that came before this task began has not cancelled it.
                 await method(call)
-        except RequestError as error:
-            call.fail(error)
-        except CallReset:
-            pass
         except asyncio.CancelledError:
             if not call.reset or self._server.stopping:
                 call.fail(ServerStopped())
-        except Exception:
-            log.exception("a call failed", path=call.head.path.decode("latin-1"))
-            call.fail(Internal())
+        except Exception as error:
+            call.end_with(error)
         finally:
-            self._http.running -= 1
-            if self._calls.pop(call.stream_id, None) is not None:
-                self._buffered_bytes -= call.buffered_bytes
+            self.release(call)
 
     # -- for calls --
+
+    def release(self, call: Call) -> None:
+        self._http.running -= 1
+        if self._calls.pop(call.stream_id, None) is not None:
+            self._buffered_bytes -= call.buffered_bytes
 
     def consumed(self, stream_id: int, size_bytes: int) -> None:
         if stream_id in self._calls:
@@ -324,8 +322,7 @@ class GrpcConnection(asyncio.Protocol):
         """Refuse new calls and cancel the blocking ones, such as streams. Close once the others are answered."""
         self._http.stop()
         for call in list(self._calls.values()):
-            if call.blocking and call.task is not None:
-                call.task.cancel()
+            call.interrupt()
         self._schedule()
 
     def abort(self) -> None:

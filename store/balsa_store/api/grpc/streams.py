@@ -1,5 +1,5 @@
-"""The gRPC streams other than Watch: lease keep-alive, snapshot, observing an election, and the watch of
-grpc.health.v1."""
+"""The gRPC streams other than Watch and LeaseKeepAlive: a range, a snapshot, observing an election, and the watch
+of grpc.health.v1."""
 
 from __future__ import annotations
 
@@ -9,39 +9,17 @@ from contextlib import aclosing
 from balsa_base.encodings.protobuf import message_field, number_field
 from balsa_store.api.grpc import responses as encode
 from balsa_store.api.grpc.auth_rows import leader
-from balsa_store.api.grpc.call import Call, CallReset, framed
+from balsa_store.api.grpc.call import Call
 from balsa_store.api.grpc.unary import health, read_message
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.errors import RequestError
-from balsa_store.service import messages as m
 from balsa_store.service.auth_messages import LeaderRequest
 from balsa_store.service.concurrency import Concurrency
-from balsa_store.service.keep_alive import renewals
 from balsa_store.service.leader_check import require_leader_after_election
 from balsa_store.service.methods import YIELD_RECORDS
 from balsa_store.service.service import VERSION, StoreService
 
 HEALTH_INTERVAL_S = 0.5
-
-
-async def keep_alive(service: StoreService, call: Call) -> None:
-    def take() -> int | None:
-        if call.reset:
-            raise CallReset
-        return None if (message := call.take()) is None else read_message(m.LeaseIdRequest, message).id
-
-    answers = renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)
-    try:
-        async with aclosing(answers):
-            async for results in answers:
-                call.client.renewed(service, results)
-                header = encode.header_field(service.header())
-                call.sent_messages += len(results)
-                await call.send_framed(b"".join(framed(encode.lease(header, renewal)) for renewal in results))
-    except RequestError as error:
-        call.client.note_request("LeaseKeepAlive", service, None, error)
-        raise
-    call.finish()
 
 
 async def range_stream(service: StoreService, call: Call) -> None:

@@ -248,6 +248,48 @@ async def test_a_member_that_stops_ends_its_streams_and_says_so(member, peer) ->
     assert peer.is_closed
 
 
+async def test_renewals_without_a_task_keep_their_order_and_end_with_their_stream(peer) -> None:
+    ids = [(await peer.call("LeaseGrant", TTL=ttl)).ID for ttl in (50, 60)]
+    first, second, unknown = (framed(pb.LeaseKeepAliveRequest(ID=id)) for id in (*ids, 7))
+    stream = peer.open("LeaseKeepAlive", first + second[:3])
+    peer.send(stream, second[3:] + unknown)
+    assert [pb.LeaseKeepAliveResponse.FromString(await peer.read(stream)).TTL for _ in range(3)] == [
+        50,
+        60,
+        0,
+    ]
+    peer.send(stream, first, end=True)
+    assert ids[0] == pb.LeaseKeepAliveResponse.FromString(await peer.read(stream)).ID
+    assert await peer.read(stream) is None
+    assert await peer.read(peer.open("LeaseKeepAlive", end=True)) is None
+    for body in (first[:-1], framed(b"\xff")):
+        assert (await refusal(peer.read(peer.open("LeaseKeepAlive", body, end=True))))[0] == 13
+
+
+async def test_renewals_that_are_given_up_free_their_place(member, monkeypatch) -> None:
+    monkeypatch.setattr(server, "Connection", partial(server.Connection, max_streams=2))
+    peer = await Peer.connect(member.port, None)
+    renewal = framed(pb.LeaseKeepAliveRequest(ID=(await peer.call("LeaseGrant", TTL=60)).ID))
+    for body, waits in [(b"", False), (renewal, False), (renewal, True)] * 3:
+        stream = peer.open("LeaseKeepAlive", body)
+        assert not waits or await peer.read(stream)
+        peer.cancel(stream)
+        await peer.call("Put", key=b"k")
+
+
+@pytest.mark.parametrize("headers", [{}, {"hasleader": "true"}])
+async def test_a_member_that_stops_ends_its_streams_of_renewals(member, peer, headers) -> None:
+    renewal = framed(pb.LeaseKeepAliveRequest(ID=(await peer.call("LeaseGrant", TTL=60)).ID))
+    stream = peer.open("LeaseKeepAlive", renewal, **headers)
+    assert await peer.read(stream)
+    received = bytearray()
+    peer.data_received = received.extend  # h2 takes nothing after a GOAWAY
+    began_s = asyncio.get_running_loop().time()
+    assert await member.terminate() == 0
+    assert asyncio.get_running_loop().time() - began_s < 1
+    await eventually(lambda: b"etcdserver: server stopped" in received)
+
+
 async def test_a_member_that_stops_sends_the_rest_of_an_answer(member, peer) -> None:
     await peer.call("Put", key=b"k", value=bytes(80_000))
     peer.answers = False  # This holds back the client's window updates.
