@@ -51,7 +51,9 @@ def test_the_readme_needs_no_kubectl_and_prints_what_it_shows(unstarted: Project
     commands = commands.replace(" &\n", " &\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n/bin/sleep 2\n")
     path = os.pathsep.join(each for each in os.get_exec_path() if not os.path.lexists(Path(each, "kubectl")))
     output = unstarted.type(f"PATH={shlex.quote(path)}\n{commands.replace('make up', '.venv/bin/balsa up')}")
-    assert missing(re.sub(r"(?m)^\$ .*\n", "", _CONSOLE), output) == [], output
+    # This project's `balsa` runs `python -m`, so the store knows the client by another name.
+    shown = re.sub(r"(?m)^\$ .*\n", "", _CONSOLE).replace("balsa (pid", "… (pid")
+    assert missing(shown, output) == [], output
     assert re.search(r"^api-create.* 0  -$", output, re.MULTILINE), f"requests failed:\n{output}"
     without_errors = re.findall(r"^ +([135]) +16 .*s +0  ", output, re.MULTILINE)
     assert without_errors == ["1", "3", "5"], f"requests failed:\n{output}"
