@@ -160,7 +160,7 @@ def chosen_rows(names: Sequence[str]) -> list[str]:
 def paired(turns: list[dict[str, float]], is_cost: bool) -> dict[str, Any]:
     """Return each store's median, and Balsa's speed-up in each round and in the median one."""
     by_round = [round((turn["balsa"] / turn["etcd"]) ** (-1 if is_cost else 1), 2) for turn in turns]
-    return {**_compared(turns), "ratio": statistics.median(by_round), "by round": by_round}
+    return {**_compared(turns), "ratio": round(statistics.median(by_round), 2), "by round": by_round}
 
 
 def _run(groups: Sequence[_Group], common: str, rest_s: float) -> dict[str, Any]:
