@@ -143,7 +143,8 @@ def peer(name: str) -> str:
 
 
 def programs() -> dict[str, list[str]]:
-    return {**PROGRAMS, "etcd": [peer("etcd"), *PROGRAMS["etcd"][1:]]}
+    # The members of `balsa up` keep the record of requests, so its cost belongs in the figures.
+    return {"etcd": [peer("etcd"), *PROGRAMS["etcd"][1:]], "balsa": [*PROGRAMS["balsa"], "--record-requests"]}
 
 
 def chosen_rows(names: Sequence[str]) -> list[str]:
