@@ -2,11 +2,14 @@
 
 import asyncio
 import base64
+import gc
 import json
 
 import aiohttp
 import pytest
+from aiohttp import web
 
+from balsa_store.api.http.server import Stream
 from tests.store.members import client_context_of, running_cluster
 from tests.support.waiting import eventually
 
@@ -122,3 +125,40 @@ async def test_a_member_that_stops_ends_its_streams_with_code_14(http, cluster, 
         assert json.loads(await response.read())["error"]["code"] == 14
         assert (await socket.receive_json())["error"]["code"] == 14
         assert (await socket.receive()).type is aiohttp.WSMsgType.CLOSE
+
+
+@pytest.mark.parametrize("path", ["watch", "lease/keepalive", "election/observe"])
+async def test_a_member_that_stops_closes_a_websocket_without_a_request(http, cluster, path):
+    async with http.ws_connect(f"/v3/{path}") as socket:
+        stopping = asyncio.create_task(cluster.members[0].terminate())
+        assert [message.json()["error"]["code"] async for message in socket] == [14]
+        assert socket.close_code == aiohttp.WSCloseCode.OK
+        await stopping
+
+
+@pytest.mark.parametrize("path", ["watch", "lease/keepalive", "election/observe"])
+async def test_a_stream_is_freed_without_the_garbage_collector(http, path):
+    lease = (await post(http, "lease/grant", TTL=60))["ID"]
+    await post(http, "election/campaign", name="ZQ==", lease=lease)
+    request = {"watch": WATCH, "lease/keepalive": {"ID": lease}, "election/observe": {"name": "ZQ=="}}[path]
+
+    def count():
+        return sum(
+            issubclass(type(thing), Stream | web.Server | web.BaseRequest) for thing in gc.get_objects()
+        )
+
+    gc.collect()
+    gc.disable()  # A member freezes its objects, so it never collects a cycle of old ones.
+    try:
+        before = count()
+        async with http.post(f"/v3/{path}", json=request) as response:
+            assert b"result" in await response.content.readline()
+        for vanishes in (False, True):
+            async with http.ws_connect(f"/v3/{path}") as socket:
+                await socket.send_json(request)
+                assert "result" in await socket.receive_json()
+                if vanishes:
+                    socket._response.close()
+        await eventually(lambda: count() <= before)
+    finally:
+        gc.enable()

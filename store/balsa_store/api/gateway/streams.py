@@ -156,6 +156,14 @@ class JsonStreams:
         task = asyncio.current_task()
         assert task is not None
         stream.on_lost_callback = partial(_cancel, task)
+        try:
+            await self._observe(request, stream, incoming)
+        except asyncio.CancelledError:
+            if stream.is_stopped:
+                await stream.write(error_line(ServerStopped()))
+            raise
+
+    async def _observe(self, request: HttpRequest, stream: Stream, incoming: Messages) -> None:
         message = decode(LeaderRequest, await incoming.next() or b"{}")
         service = self._for_caller(request)
         request.client.note_request("Observe", service, message)
@@ -169,10 +177,6 @@ class JsonStreams:
         except RequestError as error:
             request.client.note_request("Observe", service, message, error)
             await stream.write(error_line(error))
-        except asyncio.CancelledError:
-            if stream.is_stopped:
-                await stream.write(error_line(ServerStopped()))
-            raise
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
         stream.attach(lambda _: None, lambda: None)  # Otherwise the stream would keep the request's body.

@@ -315,6 +315,7 @@ class HttpConnection(asyncio.Protocol):
             await stream.finish()
             if self._transport is not None and not self._server.stopping:
                 await stream.discard_body()
+            stream.detach()
             self._stream = None
         if self._transport is None:
             return
@@ -412,6 +413,11 @@ class Stream(ABC):
         self._early.clear()
         if self.ended:
             on_end()
+
+    def detach(self) -> None:
+        """Forget the handler, which refers to this stream. A member never collects such a cycle."""
+        self._on_body = lambda _: None
+        self._on_end = self.on_lost_callback = lambda: None
 
     def body(self, data: bytes) -> None:
         self._on_body(data)

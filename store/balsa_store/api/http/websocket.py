@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import importlib
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from balsa_store.api.http.parser import MAX_BODY_BYTES, Request
@@ -42,7 +43,9 @@ class WebSocketConnection(asyncio.Protocol):
     async def _begin(self) -> None:
         # Few members need aiohttp. Its import takes megabytes, and would hold up the heartbeats.
         web = await asyncio.to_thread(importlib.import_module, "aiohttp.web")
-        self._handler = web.Server(self._serve, access_log=None)()
+        # With its default factory, aiohttp's server would refer to itself, and a member never collects that cycle.
+        factory = partial(web.BaseRequest, loop=asyncio.get_running_loop())
+        self._handler = web.Server(self._serve, request_factory=factory, access_log=None)()
         self._handler.connection_made(self._transport)
         headers = self._request.headers.items()
         lines = (b"%b: %b\r\n" % pair for pair in headers if pair[0].startswith(_HANDSHAKE_HEADERS))
@@ -108,8 +111,12 @@ class _MessageStream(Stream):
             if not self.lost.is_set():
                 await self._server.application.handle_stream(request, self)
         finally:
+            self.detach()
+            reading.cancel()  # While a task reads, `close` would not wait for the client's answer.
+            await asyncio.wait([reading])
             await socket.close()
-            reading.cancel()
+            if (error := socket.exception()) is not None:  # Its frames would form a cycle with the socket.
+                error.__traceback__ = error.__context__ = None
 
     async def _read(self) -> None:
         async for message in self._socket:
