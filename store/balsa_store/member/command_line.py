@@ -100,7 +100,9 @@ def _of_flags(argv: Sequence[str]) -> Iterator[_Setting]:
             yield _Setting(f"--{name}", name, value)
         else:
             has_value = bool(rest) and not _FLAG.match(rest[-1]) and name not in _NO_SETTINGS
-            yield _Setting(f"--{name}", "help" if name == "h" else name, rest.pop() if has_value else None)
+            value = rest.pop() if has_value else ""
+            is_bare = not has_value or (value == "" and _is_switch(name))
+            yield _Setting(f"--{name}", "help" if name == "h" else name, None if is_bare else value)
 
 
 def _of_variables(environment: Mapping[str, str]) -> Iterator[_Setting]:
@@ -116,12 +118,17 @@ def _is_own(name: str) -> bool:
     return flags.parser().action_of(f"--{name}") is not None
 
 
+def _is_switch(name: str) -> bool:
+    action = flags.parser().action_of(f"--{name}")
+    return action is not None and action.nargs == "?"
+
+
 def _as_words(setting: _Setting) -> list[str]:
     """Spell one of the member's own settings for its parser."""
     _, name, value = setting
     action = flags.parser().action_of(f"--{name}")
     assert action is not None
-    if value is None or (value == "" and action.nargs == "?"):
+    if value is None:
         return [f"--{name}"]
     if value == "" and action.choices:  # Templates leave such values empty, and etcd then takes the default.
         return []

@@ -40,7 +40,8 @@ def _flattened(document: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Yield the keys and values of a file, including those of its TLS sections. Raises ValueError."""
     if not isinstance(document, Mapping):
         raise ValueError("expected a mapping of keys to values")
-    for key, value in document.items():
+    for typed, value in document.items():
+        key = str(typed).lower()  # etcd reads the keys in any case.
         if key in _SECTIONS:
             yield from _flattened(value or {}, _SECTIONS[key])
         else:

@@ -123,6 +123,14 @@ def test_a_command_line_that_is_refused(line, complaint, capsys):
     assert complaint in capsys.readouterr().err
 
 
+@pytest.mark.parametrize("flag", ["--force-new-cluster", "--peer-auto-tls"])
+def test_a_switch_with_an_empty_value_is_refused(flag, capsys):
+    assert command_line.read([flag, ""], {}).words == [flag]  # This empty word is no value.
+    with pytest.raises(SystemExit):
+        command_line.parse([f"{flag}="])
+    assert "neither true nor false" in capsys.readouterr().err
+
+
 def test_a_flag_overrides_its_variable():
     reading = command_line.read(["--name=b"], {"ETCD_NAME": "a", "ETCD_DATA_DIR": "/d"})
     assert reading.words == ["--data-dir=/d", "--name=b"]
@@ -173,6 +181,8 @@ def test_a_list_in_the_file(file_with, typed):
         ("peer-transport-security: {allowed-cn: [a]}", "peer-allowed-cn is refused"),
         ("client-transport-security: {crl-file: revoked}", "crl-file is refused"),
         ("enable-grpc-gateway: no", "enable-grpc-gateway is refused"),
+        ("Enable-GRPC-Gateway: no", "enable-grpc-gateway is refused"),
+        ("Client-Transport-Security: {CRL-File: revoked}", "crl-file is refused"),
         ("discovery-config: {discovery-token: a}", "discovery-config is refused"),
         ("config-file: other", "cannot be set in this file"),
         ("name: [a, b]", "takes one value"),
