@@ -20,16 +20,14 @@ from balsa_certs.ca import CA_LIFETIME, CertificateAuthority
 from balsa_certs.errors import CertsError
 from balsa_certs.files import PUBLIC_MODE, write_atomic
 from balsa_store.member import settings, urls
-from balsa_store.member.settings import PeerTrust
+from balsa_store.member.settings import AUTHORITY_NAMES, PEER_DIRECTORY, PeerTrust
 
-DIRECTORY = "peer-tls"
 _CLIENT_DIRECTORY = "client-tls"
-_OPEN_AUTHORITY = "members that do not authenticate each other"  # This name is part of the peer protocol.
 
 
 def make_for_peers(args: argparse.Namespace, trust: PeerTrust) -> None:
     """Generate this member's peer certificate and CA file, and set their paths in `args`. Raises FatalError."""
-    directory = settings.data_dir(args) / DIRECTORY
+    directory = settings.data_dir(args) / PEER_DIRECTORY
     own_urls = []
     if trust is PeerTrust.USER:  # No other kind of peer checks host names.
         own_urls = urls.parse(",".join(settings.initial_cluster(args)[args.name]), "--initial-cluster")
@@ -72,10 +70,10 @@ def _writing_to(directory: Path) -> Iterator[None]:
 
 def _authority(trust: PeerTrust) -> CertificateAuthority:
     if trust is PeerTrust.ANYBODY:
-        return CertificateAuthority.without_secret(_OPEN_AUTHORITY)
+        return CertificateAuthority.without_secret(AUTHORITY_NAMES[trust])
     if trust is PeerTrust.USER:
-        return _authority_of_user(user_directories.data() / DIRECTORY)
-    return CertificateAuthority.create("a store with one member")
+        return _authority_of_user(user_directories.data() / PEER_DIRECTORY)
+    return CertificateAuthority.create(AUTHORITY_NAMES[trust])
 
 
 def _authority_of_user(directory: Path) -> CertificateAuthority:
@@ -85,5 +83,5 @@ def _authority_of_user(directory: Path) -> CertificateAuthority:
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with file_locks.held(directory / "lock"):
         if not (certificate.exists() and key.exists()):
-            CertificateAuthority.create("the stores of one user").write(certificate, key)
+            CertificateAuthority.create(AUTHORITY_NAMES[PeerTrust.USER]).write(certificate, key)
         return CertificateAuthority.load(certificate, key)

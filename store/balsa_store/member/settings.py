@@ -6,9 +6,12 @@ import argparse
 import os
 import resource
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
+
+from cryptography import x509
 
 from balsa_base.program import durability
 from balsa_base.program.flags import parse_duration
@@ -20,6 +23,7 @@ from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.service.limits import MAX_REQUEST_BYTES
 
 NO_EFFECT = "these settings have no effect"
+PEER_DIRECTORY = "peer-tls"  # for the certificates that a member makes itself
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +41,13 @@ class PeerTrust(Enum):
     NOBODY = auto()
     USER = auto()  # the same user's processes on this machine
     ANYBODY = auto()  # as etcd does with http:// URLs and with --peer-auto-tls
+
+
+AUTHORITY_NAMES = {
+    PeerTrust.NOBODY: "a store with one member",
+    PeerTrust.USER: "the stores of one user",
+    PeerTrust.ANYBODY: "members that do not authenticate each other",  # This name is part of the peer protocol.
+}
 
 
 def check(args: argparse.Namespace) -> None:
@@ -154,7 +165,17 @@ def peer_trust(args: argparse.Namespace) -> PeerTrust:
     is_exposed = not all(
         url.address.is_local for url in urls.parse(args.listen_peer_urls, "--listen-peer-urls")
     )
-    return PeerTrust.NOBODY if is_exposed and is_alone(args) else PeerTrust.USER
+    return _trust_of_last_start(args) if is_exposed and is_alone(args) else PeerTrust.USER
+
+
+def _trust_of_last_start(args: argparse.Namespace) -> PeerTrust:
+    """Return whom the member has accepted before. As in etcd, a restart needs none of the --initial flags."""
+    with suppress(OSError, ValueError):
+        authority = x509.load_pem_x509_certificate((data_dir(args) / PEER_DIRECTORY / "ca.crt").read_bytes())
+        for trust, name in AUTHORITY_NAMES.items():
+            if authority.subject.rfc4514_string() == f"CN={name}":
+                return trust
+    return PeerTrust.NOBODY
 
 
 def _peer_urls(args: argparse.Namespace) -> list[str]:

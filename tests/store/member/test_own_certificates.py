@@ -6,7 +6,7 @@ import pytest
 from cryptography import x509
 
 from balsa_base.program import user_directories
-from balsa_store.member import flags, own_certificates, urls
+from balsa_store.member import flags, own_certificates, settings, urls
 from balsa_store.member.settings import PeerTrust
 
 
@@ -35,7 +35,7 @@ def test_a_own_certificates_trusts_an_authority_that_nobody_else_has(authority_o
 def test_the_local_members_of_a_user_share_an_authority_while_it_is_whole(authority_of, tmp_path, lost):
     shared = authority_of("a", PeerTrust.USER)
     assert authority_of("b", PeerTrust.USER) == shared
-    (tmp_path / "user" / own_certificates.DIRECTORY / lost).unlink()
+    (tmp_path / "user" / settings.PEER_DIRECTORY / lost).unlink()
     assert authority_of("c", PeerTrust.USER) != shared
 
 
@@ -61,3 +61,10 @@ def test_a_certificate_names_the_hosts_that_others_check(tmp_path):
     assert hosts_in(args.peer_cert_file) == {"127.0.0.2"}
     own_certificates.make_for_peers(args, PeerTrust.ANYBODY)
     assert hosts_in(args.peer_cert_file) == set()
+
+
+@pytest.mark.parametrize("trust", [PeerTrust.NOBODY, PeerTrust.USER, PeerTrust.ANYBODY])
+def test_a_member_keeps_its_peers_when_it_restarts_without_the_initial_flags(authority_of, tmp_path, trust):
+    authority_of("a", trust)
+    words = [f"--data-dir={tmp_path / 'a'}", "--listen-peer-urls=http://0.0.0.0:1"]
+    assert settings.peer_trust(flags.parser().parse(words)) is trust
