@@ -60,6 +60,8 @@ def _problems(spec: ClusterSpec, planned: Namespace, actual: Namespace, is_alone
         yield f"--listen-client-urls: Balsa could not reach {planned.name} at {url}; {_port_advice(spec)}"
     for address in settings.exposed_client_addresses(actual):
         yield f"a cluster's store serves plain HTTP only on loopback addresses, and not on {address}"
+    if not actual.trusted_ca_file:
+        yield "a cluster's members need --trusted-ca-file, or anybody could read and write their keys"
     if settings.peer_trust(actual) is settings.PeerTrust.ANYBODY:
         yield "a cluster's members need their peer certificates, or anybody could pass for a member"
     if actual.listen_client_http_urls:

@@ -74,3 +74,13 @@ def test_a_cluster_opens_no_port_of_its_store_without_certificates(check):
     no_files = ("--peer-cert-file=", "--peer-key-file=", "--peer-trusted-ca-file=")
     with pytest.raises(ClusterError, match="need their peer certificates"):
         check(spec, "--peer-auto-tls", *no_files)
+
+
+def test_a_file_without_the_ca_of_clients_is_refused(check, tmp_path):
+    spec = spec_file.create(stores=1)
+    (path := tmp_path / "etcd.yml").write_text(
+        f"listen-client-urls: https://0.0.0.0:{spec.ports['store-1/client']}\n"
+        "client-transport-security: {cert-file: c, key-file: k}\n"
+    )
+    with pytest.raises(ClusterError, match="--trusted-ca-file"):
+        check(spec, f"--config-file={path}")
