@@ -10,6 +10,7 @@ import pytest
 
 from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreError
+from balsa_store.member.flags import LARGEST_REQUEST_BYTES
 from balsa_tools.commands import parser, suggestions
 from balsa_tools.commands.store import go_strings, locks
 from balsa_tools.commands.store.guard import Guard
@@ -52,6 +53,13 @@ async def test_keys_keep_their_bytes_and_are_watched(shell):
     watching = shell.begin("watch --prefix a --rev 1")
     assert await shell.printed() == b"PUT\na\xff\n-\xfe\nDELETE\na\xff\n\n"
     watching.cancel()
+
+
+def test_put_reads_a_value_as_large_as_a_member_can_be_set_to_take(monkeypatch):
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(bytes(LARGEST_REQUEST_BYTES))))
+    args = parse("put a")
+    args.prepare(args)
+    assert len(args.value) == LARGEST_REQUEST_BYTES
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from balsa_tools.commands.hints import say
 from balsa_tools.commands.store import keys
 
 _INT64_END = 2**63
-_MAX_VALUE_BYTES = 10 * 1024 * 1024  # no member can be set to take more
+_MAX_VALUE_BYTES = 32 * 1024 * 1024  # no member can be set to take more
 
 
 def arguments(parser: ArgumentParser) -> _SubParsersAction[ArgumentParser]:
@@ -86,7 +86,7 @@ def _read_value(args: Namespace) -> None:
     if args.value is None and not args.ignore_value:
         args.value = sys.stdin.buffer.read(_MAX_VALUE_BYTES + 1)
         if not 0 < len(args.value) <= _MAX_VALUE_BYTES:
-            args.refuse("give a value, as an argument or as 1 byte to 10 MiB on the standard input")
+            args.refuse("give a value, as an argument or as 1 byte to 32 MiB on the standard input")
 
 
 def add_range(parser: ArgumentParser) -> None:
