@@ -115,9 +115,10 @@ def test_a_round_is_confirmed_when_a_quorum_has_returned_its_number(quorum: int,
 
 
 @pytest.mark.parametrize(
-    ("size", "fits"), [(2**25 - 1, True), (2**25, True), (2**25 + 1, False), (2**32 - 1, False)]
+    ("size", "fits"),
+    [(40 * 2**20 - 1, True), (40 * 2**20, True), (40 * 2**20 + 1, False), (2**32 - 1, False)],
 )
-def test_a_frame_of_more_than_32_mib_is_refused_by_its_length(size: int, fits: bool) -> None:
+def test_a_frame_of_more_than_40_mib_is_refused_by_its_length(size: int, fits: bool) -> None:
     found = outcome(ProtocolError, codec.FrameReader().feed, struct.pack("<I", size))
     assert found == ([] if fits else f"a frame of {size} bytes")
 
