@@ -84,6 +84,9 @@ class DiskUser:
                 yield self._force(_VOLUMES, volume)
             elif claim is None:
                 yield self._client.create(_CLAIMS, _claim(disk))
+            elif phase(claim) == "Lost" and phase(volume) == "Available" and not meta.is_deleting(claim):
+                # As in Kubernetes, a claim stays lost if its volume comes back without the claim's UID.
+                yield self._user.delete(_CLAIMS, claim)
             elif is_bound and not pods:
                 yield self._client.create(gvr.PODS, _pod(_LAST + disk, disk, NODES[len(disk) % len(NODES)]))
 
