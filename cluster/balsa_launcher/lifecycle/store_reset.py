@@ -155,20 +155,24 @@ def _newest_copy(home: Home, spec: ClusterSpec, progress: Progress) -> StoreMach
     newest = _most_up_to_date(copies)
     if newest is None:
         raise ClusterError(loss or _NEEDLESS)
-    # A member that has lost entries votes only for one that has them.
-    short = [copy.name for copy in copies if copy.synced > newest.last_entry]
-    lacks_voters = (
-        bool(short) and len({copy.name for copy in copies}) - len(short) <= len(spec.store_names()) // 2
-    )
-    if not (loss or newest.has_wrong_urls or lacks_voters):
+    if not (loss or newest.has_wrong_urls or _lacks_voters(copies, len(spec.store_names()))):
         raise ClusterError(_NEEDLESS)
-    for name in short:
+    for name in (copy.name for copy in copies if copy.synced > newest.last_entry):
         progress.say(f"the log of {name} has lost its last entries, and no other member has them")
     revision = newest.machine.store.revision
     progress.say(
         f"the new store has the data of {newest.name} at revision {revision}; any later write is lost"
     )
     return newest.machine
+
+
+def _lacks_voters(copies: list[_Copy], size: int) -> bool:
+    """Tell whether lost entries prevent every election. A member that has lost entries does not stand, and votes
+    only for one that has them."""
+    whole = [copy.last_entry for copy in copies if copy.synced <= copy.last_entry]
+    best = max(whole, default=(0, 0))
+    voters = {copy.name for copy in copies if max(copy.synced, copy.last_entry) <= best}
+    return len(whole) < len(copies) and len(voters) <= size // 2
 
 
 def _most_up_to_date(copies: list[_Copy]) -> _Copy | None:

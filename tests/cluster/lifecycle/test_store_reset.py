@@ -142,6 +142,33 @@ def test_a_log_without_its_end_is_a_reason_unless_another_member_has_that(tmp_pa
         assert store.revisions() == [3 + REVISION_BUMP] * 3
 
 
+@pytest.mark.parametrize(
+    ("logs", "is_needed"),
+    [
+        pytest.param([(8, 7), (6, 3), (5, 5)], True, id="two members refuse the only whole log"),
+        pytest.param([(8, 7), (5, 3), (5, 5)], False, id="one of them votes for it"),
+        pytest.param([(8, 7), (6, 3), (8, 8)], False, id="the whole log has everything"),
+    ],
+)
+def test_a_reset_is_needed_if_no_whole_log_can_win_an_election(tmp_path, logs, is_needed):
+    store = Stopped(tmp_path)
+    store.spec = spec_file.create(stores=3)
+    peers = {name: [url] for name, url in peer_urls(store.spec).items()}
+    for name, (synced, kept) in zip(peers, logs, strict=True):
+        log = open_storage(RaftConfig(name, store.home.stores / name, peers), OsDisk()).log
+        for index in range(2, synced + 1):
+            log.append((put(b"key-%d" % index), index, 1))
+            log.sync()
+        log.wal.close()
+        segment = next(store.home.stores.glob(f"{name}/member/wal/*.wal"))
+        segment.write_bytes(segment.read_bytes().partition(b"key-%d" % (kept + 1))[0])
+    if is_needed:
+        assert "the data of store-1 at revision 7" in store.reset()
+    else:
+        with pytest.raises(ClusterError, match="has not lost its majority"):
+            store.reset()
+
+
 def test_a_damaged_copy_is_not_passed_over(tmp_path):
     store = Stopped(tmp_path, 7, 9)
     next(store.home.stores.glob("store-2/member/snap/*.snap")).write_bytes(b"?")
