@@ -34,7 +34,9 @@ def write(data_dir: Path, machine: StoreMachine, membership: Membership, seed: b
     """Write one member's data directory.
 
     If an earlier cluster had the same members and token, give all members the same new `seed` for the cluster's ID.
+    The leases of `machine` start again as from a backup, since it may lack renewals that were acknowledged.
     """
+    machine.leases.forget_ends()
     exists = data_dir.exists()  # Such a directory stays in place, because it may be a mount point.
     with staged(data_dir / "member" if exists else data_dir) as draft:
         member = draft if exists else draft / "member"

@@ -15,6 +15,8 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable
 
+import msgspec
+
 from balsa_store.lease.table import Lease, LeaseTable
 
 MAX_EXPIRED_PER_TURN = 4000
@@ -44,7 +46,7 @@ class LeaseClock:
 
     def restart(self, leases: Iterable[Lease], now: float) -> None:
         """Begin with the leases of a snapshot, whose age is unknown."""
-        self._deadlines = {lease.id: _deadline_from(lease, now) for lease in leases}
+        self._deadlines = {lease.id: _latest_deadline(lease, now) for lease in leases}
         self.recorded_at = now
         self._rebuild_heap()
 
@@ -58,10 +60,10 @@ class LeaseClock:
 
     def take_office(self, table: LeaseTable, now: float, silence_s: float) -> None:
         """Extend each lease's deadline on a new leader by `silence_s` and by the outages since its last renewal,
-        but not beyond what `restart` would give.
+        but not beyond its full time. A lease without a recorded end gets at most what `restart` would give.
         """
         self._deadlines = {
-            lease.id: min(self._after_outages(table, lease, now) + silence_s, _deadline_from(lease, now))
+            lease.id: min(self._after_outages(table, lease, now) + silence_s, _latest_deadline(lease, now))
             for lease in table
         }
         self.recorded_at = now  # The outage is no lease time.
@@ -112,5 +114,7 @@ class LeaseClock:
         heapq.heapify(self._heap)
 
 
-def _deadline_from(lease: Lease, now: float) -> float:
-    return now + (lease.remaining_s or lease.ttl_s)
+def _latest_deadline(lease: Lease, now: float) -> float:
+    """Return the latest end that a lease can have. A recorded end supersedes the checkpoint."""
+    has_checkpoint = lease.remaining_s and lease.end_ms is msgspec.UNSET
+    return now + (lease.remaining_s if has_checkpoint else lease.ttl_s)

@@ -111,6 +111,11 @@ class LeaseTable:
         """Return the time that a lease had left at the last record, or None if it was renewed since then."""
         return None if lease.end_ms is msgspec.UNSET else (lease.end_ms - self.time_ms) / 1000
 
+    def forget_ends(self) -> None:
+        """Give each lease its full time again, or its checkpoint."""
+        for lease in list(self):
+            self._own(lease).end_ms = msgspec.UNSET
+
     def _checkpoint_long_leases(self) -> None:
         for lease in [lease for lease in self if lease.ttl_s > CHECKPOINT_INTERVAL_S]:
             if remaining_s := self.recorded_remaining_s(lease):

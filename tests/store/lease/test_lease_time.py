@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from balsa_store.backup import new_members, recovery
+from balsa_store.raft.membership import Membership
 from balsa_store.service.service import StoreService
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
@@ -115,6 +117,28 @@ async def test_the_followers_learn_what_a_new_leader_has_added(leader):
     successor.lead()
     await asyncio.sleep(0.01)
     assert await leader.remaining_s() == await successor.remaining_s() >= 49 + RECONNECT_S
+
+
+async def test_a_checkpoint_does_not_take_away_the_time_to_reconnect(leader):
+    await leader.propose(c.encode(c.LeaseRevoke(1)))
+    await leader.propose(c.encode(c.LeaseGrant(1, 302)))
+    await asyncio.sleep(300)
+    assert leader.machine.leases.find(1).remaining_s == 3
+    leader.task.cancel()
+    successor = restarted(leader, "log")
+    successor.lead()
+    assert await successor.remaining_s() >= 2 + RECONNECT_S
+
+
+async def test_a_new_cluster_does_not_count_on_the_recorded_time(leader, tmp_path):
+    """A reset keeps the data of one member, which may lack renewals that the lost majority has acknowledged."""
+    await asyncio.sleep(TTL_S - 10)
+    members = Membership.initial({"a": ["https://127.0.0.1:1"]}, "token")
+    new_members.write(tmp_path / "a", leader.machine, members)
+    successor = Member(Store(), list(recovery.read(tmp_path / "a").machine.snapshot().chunks()))
+    successor.lead()
+    assert await successor.remaining_s() == TTL_S
+    successor.task.cancel()
 
 
 async def test_slow_commits_do_not_slow_the_lease_time_down(leader):
