@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache, partial
 from itertools import chain
 from operator import attrgetter
+from random import Random
 from struct import Struct
 
 import msgspec
@@ -31,7 +32,7 @@ TOMBSTONE = b"t"
 _ONE_BYTE_NUMBERS = 0x80
 _LONG_SIZES_BYTES = 2 * 4  # what the sizes of a key and a value can take beyond their first bytes
 _LONG_NUMBERS_BYTES = 8 + 11  # the same for a version, and the field of a lease
-_SAMPLE_STRIDE = 64
+_RECORDS_PER_SAMPLE = 64
 _SAMPLES_PER_RUN = 32  # so a run has about 2,000 records
 
 # What follows the key in a KeyValue as etcd writes it: the two revisions, the version, and the value's size.
@@ -80,12 +81,14 @@ def _by_revision(pieces: Iterable[list[KeptRecord]]) -> Iterator[list[KeptRecord
     """Sort records by their revisions in short steps, and yield them in runs, of which some are empty.
 
     A sample of the revisions gives the bounds of the runs. Merging sorted pieces would take several times as long.
+    The sample is random, because every 64th key may be of one kind, and older than all others.
     """
+    draw = Random(0).choices  # noqa: S311  # The same state gives the same file.
     waiting = []
     sample: list[int] = []
     for piece in pieces:
         waiting.append(piece)
-        sample += map(_mod_revision, piece[::_SAMPLE_STRIDE])
+        sample += map(_mod_revision, draw(piece, k=-(-len(piece) // _RECORDS_PER_SAMPLE)))
         yield []
     bounds = sorted(sample)[_SAMPLES_PER_RUN::_SAMPLES_PER_RUN]
     runs: list[list[KeptRecord]] = [[] for _ in range(len(bounds) + 1)]

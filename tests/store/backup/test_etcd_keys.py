@@ -114,3 +114,16 @@ def test_an_entry_that_is_cut_off_is_refused():
     for size_bytes in set(range(1, len(data))) - {len(data) - len(b"*.value")}:
         with pytest.raises((Damaged, Malformed)):
             list(etcd_keys.records([(revision(300), data[:size_bytes])]))
+
+
+@pytest.mark.parametrize("fields", [2, 8])
+def test_keys_whose_age_follows_a_pattern_are_sorted_in_short_steps(fields):
+    base = [
+        Record(b"/users/%05d/%d" % (user, field), b"", 2, 2 + field * 20_000 + user, 1)
+        for user in range(20_000 // fields)
+        for field in range(fields)
+    ]
+    view = MvccView(snapshot.rebuild(200_000, 200_000, base, [], LeaseTable()))
+    runs = list(etcd_keys._by_revision(view.base()))
+    assert sum(map(len, runs)) == 20_000
+    assert max(map(len, runs)) < 5000
