@@ -63,7 +63,7 @@ class _ClosableView(Protocol):
 @runtime_checkable
 class _CountingMachine(Protocol):
     def count_changes(self) -> tuple[int, int]:
-        """Return a count of changes, which only a restore resets, and about how many records a snapshot has."""
+        """Return a count of changes, which only a restore resets, and the cost of a snapshot in records."""
 
 
 class Background:

@@ -49,6 +49,7 @@ from balsa_store.state.sessions import SessionTable
 from balsa_store.watch.hub import WatchHub
 
 RELEASE_STEP = 500  # compacted changes freed before other requests get their turn
+SMALL_RECORD_BYTES = 256  # In a snapshot, this much of a large value costs about as much as one more record.
 
 
 class LeaseResult(msgspec.Struct, tag=True):
@@ -140,9 +141,10 @@ class StoreMachine:
         return MachineView(self)
 
     def count_changes(self) -> tuple[int, int]:
-        """Return a count of key changes, which only a restore resets, and about how many records a snapshot has."""
-        log = self.store.log
-        return log.dropped + len(log), max(len(log), len(self.store.index))
+        """Return a count of key changes, which only a restore resets, and the cost of a snapshot in records."""
+        store = self.store
+        records = max(len(store.log), len(store.index), store.size_bytes // SMALL_RECORD_BYTES)
+        return store.log.dropped + len(store.log), records
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         put_in_place = snapshot.finished(self.load(chunks))

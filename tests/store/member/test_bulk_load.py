@@ -33,3 +33,17 @@ async def test_a_pause_after_many_changes_brings_one_snapshot_at_full_speed(
         await client.put(b"one more", b"value")
         await client.range(b"one more")
         assert (engine._background._job, engine.status().snapshot_index) == (None, index)
+
+
+@pytest.mark.usefixtures("in_process")
+async def test_small_changes_do_not_rewrite_a_store_of_large_values(
+    tls: TlsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(compaction, "LONG_REPLAY_CHANGES", 20)
+    monkeypatch.setattr(background, "_COUNT_INTERVAL_S", 0.0)
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        engine = cluster.members[0].engine
+        await client.put(b"large", bytes(100_000))
+        for _ in range(30):
+            await client.put(b"counter", b"value")
+        assert (engine._background._job, engine.status().snapshot_index) == (None, 0)
