@@ -49,9 +49,9 @@ def verified(source: Path, skip_hash_check: bool = False) -> Iterator[tuple[Path
     if advice := _advice_on_directory(source):
         raise BadSnapshot(f"{source}: {advice}")
     with ExitStack() as held:
-        path = source if source != STANDARD_INPUT else Path("/proc/self/fd/0")
+        path = source
         try:
-            if not path.is_file():
+            if source == STANDARD_INPUT or not source.is_file():
                 with open(0, "rb", closefd=False) if source == STANDARD_INPUT else path.open("rb") as pipe:
                     path = held.enter_context(_copy_of(pipe))
             with path.open("rb") as file:
@@ -104,7 +104,8 @@ def _checksum(path: Path, skip_hash_check: bool) -> str:
     try:
         Meta.unpack(head)
     except BadFile:
-        if zipfile.is_zipfile(path) or tarfile.is_tarfile(path):
+        # `tarfile` takes leading zeros for an empty archive.
+        if any(head) and (zipfile.is_zipfile(path) or tarfile.is_tarfile(path)):
             raise BadSnapshot(
                 f"{path}: it is an archive. Extract it, and name the snapshot file in it"
             ) from None

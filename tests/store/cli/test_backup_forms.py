@@ -7,6 +7,8 @@ import gzip
 import lzma
 import os
 import shutil
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -101,3 +103,23 @@ def test_an_archive_must_be_extracted(capsys, kind: str) -> None:
     Path("folder").mkdir()
     Path("folder/backup").write_bytes(WHOLE)
     assert "it is an archive. Extract it" in refusal(capsys, shutil.make_archive("archive", kind, "folder"))
+
+
+def test_a_file_of_zeros_is_not_called_an_archive(capsys) -> None:
+    Path("backup").write_bytes(bytes(len(WHOLE)))
+    assert "backup: the contents do not match the checksum" in refusal(capsys, "backup")
+
+
+def test_a_database_whose_first_page_is_lost_is_read_through_its_second() -> None:
+    Path("backup").write_bytes(bytes(4096) + DATABASE[4096:])
+    assert restored("backup", "--skip-hash-check") == b"green"
+
+
+def test_a_file_on_standard_input_is_read_from_its_position_and_not_opened_again() -> None:
+    Path("backup").write_bytes(b"header\n" + WHOLE)
+    with Path("backup").open("rb", buffering=0) as file:
+        file.readline()
+        Path("backup").chmod(0)  # as after `sudo -u USER balsa ... - < backup`
+        command = [sys.executable, "-m", "balsa_cluster", "store", "snapshot", "status", "-"]
+        done = subprocess.run(command, stdin=file, capture_output=True, text=True, check=False)
+    assert done.stdout.endswith(f", {len(WHOLE)}\n"), done.stderr

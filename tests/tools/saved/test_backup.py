@@ -6,6 +6,7 @@ import io
 import json
 import os
 import shutil
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -310,3 +311,9 @@ def test_services_get_new_addresses_if_the_same_cluster_has_another_range_now(ho
     }
     replace_store(home, backup(cluster() | values), may_replace=True)
     assert b"/registry/servicecidrs/kubernetes" not in records_of(machine_of(home))
+
+
+def test_a_backup_from_a_pipe_keeps_the_name_that_was_typed(backup):
+    with subprocess.Popen(["cat", backup({})], stdout=subprocess.PIPE) as cat:
+        typed = Path(f"/dev/fd/{cat.stdout.fileno()}")
+        assert backup_file.read(typed).path == typed

@@ -85,7 +85,7 @@ def read(path: Path, prefix: str = "", skip_hash_check: bool = False) -> Backup:
         raise ClusterError(f"{path} has no cluster with --etcd-prefix {prefix}; {known}")
     prefix = prefix or (next(iter(clusters)) if len(clusters) == 1 else ETCD_PREFIX)
     content = OwnData(machine.store.revision, records, leases, machine.auth.dump())
-    return Backup(path.resolve(), content, prefix, clusters)
+    return Backup(path.resolve() if path.is_file() else path, content, prefix, clusters)
 
 
 def _current_key(key: bytes) -> bytes:
