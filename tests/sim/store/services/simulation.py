@@ -9,6 +9,7 @@ import sys
 from collections.abc import Awaitable, Callable
 
 from balsa_store.auth import passwords
+from balsa_store.raft.core.compaction import Compaction
 from balsa_store.raft.core.replica import Replica
 from tests.sim.cluster.faults import Faults
 from tests.sim.cluster.plan import Step
@@ -42,6 +43,7 @@ _BOUNDS = {
     "SEND_QUEUE_BYTES": (2048,),
     "_LEASES_PER_RECORD": (2, 5000),
     "CHECKPOINT_INTERVAL_S": (leases.CHECKPOINT_INTERVAL_S,),
+    "LONG_REPLAY_CHANGES": (8, 100_000),
 }
 _SEND_BUFFER_BYTES = 8192
 _STREAMS = {"watch": Watcher, "observe": locks.Observer}
@@ -91,6 +93,7 @@ class Services(Simulation):
         "a member joins",
         "a member is removed",
         "a member installs a snapshot",
+        "a pause of the writes brings a snapshot",
         "a write to a disk fails",
         "an old member meets the restored cluster",
         lease_streams.JOINT,
@@ -107,7 +110,16 @@ class Services(Simulation):
             self.journal.reach("a member installs a snapshot")
             install(replica)
 
+        note_changes = Compaction.note_changes
+
+        def note_pause(compaction: Compaction, changes: int, records: int) -> None:
+            was_asked_for = compaction._shrinks
+            note_changes(compaction, changes, records)
+            if compaction._shrinks and not was_asked_for:
+                self.journal.reach("a pause of the writes brings a snapshot")
+
         Replica.install_received = install_and_note
+        Compaction.note_changes = note_pause
         lease_streams.note_situations(self.journal)
         expiries.check(self.cluster)
 
