@@ -51,7 +51,7 @@ class LeaseClock:
         self._rebuild_heap()
 
     def note_outage(self, start: float, end: float) -> None:
-        """Record a time without a leader, which `take_office` gives back to the leases that it has affected."""
+        """Record a time without a leader, which `take_office` gives back while the table keeps no lease time."""
         self._outages.append((start, end))
         if len(self._outages) > _MAX_OUTAGES:
             # The oldest outage moves up to the next one. It then affects more leases, and so shortens none.
@@ -71,13 +71,12 @@ class LeaseClock:
         self._rebuild_heap()
 
     def _after_outages(self, table: LeaseTable, lease: Lease, now: float) -> float:
-        deadline = self.recorded_deadline(table, lease)
-        counted_from = self.recorded_at
-        if deadline is None:
-            deadline = self._deadlines.get(lease.id, now + lease.ttl_s)
-            counted_from = (
-                deadline - lease.ttl_s
-            )  # After a checkpoint this is too early, which only adds time.
+        if table.keeps_time:
+            # The outage counts from the last record, because a silent leader is noticed late.
+            remaining_s = table.recorded_remaining_s(lease)
+            return now + (lease.ttl_s if remaining_s is None else remaining_s)
+        deadline = self._deadlines.get(lease.id, now + lease.ttl_s)
+        counted_from = deadline - lease.ttl_s  # After a checkpoint this is too early, which only adds time.
         for start, end in self._outages:
             if end > counted_from:
                 deadline += end - max(start, counted_from)
