@@ -14,6 +14,7 @@ from balsa_node.images.reference import is_host, repository
 from balsa_node.offline import is_offline
 
 _OWN_RUNTIME = "process://"  # begins the id of a container; simulated nodes run nothing
+_WAITS_FOR_IMAGE = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull")
 
 
 def runs_on_machine(home: Home, mode: PullMode, image: str, has_command: bool) -> bool:
@@ -62,11 +63,20 @@ def standing_in(home: Home, pods: Iterable[dict[str, Any]]) -> str:
 def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool]) -> str:
     """Name the images for which containers run this machine's programs, or return ""."""
     statuses = (each for pod in pods for each in pod["status"].get("containerStatuses") or ())
-    started = (each for each in statuses if each.get("containerID", "").startswith(_OWN_RUNTIME))
+    started = (each for each in statuses if _was_started(each) and not _waits_for_image(each))
     names = sorted(
         filter(runs_host_files, {each["image"] for each in started if "sha256:" not in each["imageID"]})
     )
     return f"containers run the programs of this machine in place of {some(names)}" if names else ""
+
+
+def _was_started(status: dict[str, Any]) -> bool:
+    return bool(status.get("containerID", "").startswith(_OWN_RUNTIME))
+
+
+def _waits_for_image(status: dict[str, Any]) -> bool:
+    """Such a status still has the IDs of the container's previous run."""
+    return status.get("state", {}).get("waiting", {}).get("reason") in _WAITS_FOR_IMAGE
 
 
 def situation(home: Home) -> str:
