@@ -25,6 +25,7 @@ def replica(name: str) -> dict:
 def test_the_pods_of_a_deployment_share_one_warning_with_the_remedies() -> None:
     (warning,) = describe([replica("a"), replica("b")], [], ISOLATED)
     assert warning.startswith("deployment/web in shop needs the image busybox")
+    assert "already running continues" in warning
     assert "balsa image load" in warning
     assert HOST_IMAGE in warning
 

@@ -80,8 +80,9 @@ def _problems(spec: Object, offer: Offer) -> Iterator[str]:
             yield f"cannot start the image {image}: {not_isolated.WHY}. {_DOCTOR}.\n    {_PROGRAMS}"
         elif not offer.has_image(image):
             yield (
-                f"needs the image {image}, which is not on this machine. Its containers wait until the image "
-                f"is pulled, or until you load it with `balsa image load`.\n    {_PROGRAMS}"
+                f"needs the image {image}, which is not on this machine. A container that is already "
+                "running continues, but a new one waits until the image is pulled, or until you load it with "
+                f"`balsa image load`.\n    {_PROGRAMS}"
             )
 
 
