@@ -7,7 +7,7 @@ import pytest
 from balsa_node.network.listening import Listening
 from balsa_tools.why import service_hops
 from balsa_tools.why.world import World
-from tests.tools.why.build import NOW_S, ago, answer, condition, containers, obj, pod, waiting, why
+from tests.tools.why.build import NOW_S, ago, answer, condition, containers, event, obj, pod, waiting, why
 
 
 @pytest.mark.parametrize(
@@ -23,6 +23,18 @@ def test_a_ready_pod_that_has_crashed(restarts, code, running_s, is_healthy):
     assert [why(each, replicasets=[owner], pods=[ready]).healthy for each in ("pod/p", "rs/web")] == [
         is_healthy
     ] * 2
+
+
+@pytest.mark.parametrize(
+    ("message", "is_healthy"),
+    [('Back-off pulling image "busybox"', True), ("Back-off restarting failed container", False)],
+)
+def test_a_backoff_of_an_image_pull_is_not_a_crash(message, is_healthy):
+    last = {"terminated": {"exitCode": 255, "startedAt": ago(65), "finishedAt": ago(50)}}
+    state = {"state": {"running": {"startedAt": ago(5)}}, "lastState": last, "restartCount": 2}
+    ready = pod("p", status=containers(state | {"ready": True}) | {"conditions": [condition("Ready")]})
+    backoff = event(ready, "BackOff", message)
+    assert why("pod/p", pods=[ready], events=[backoff]).healthy is is_healthy
 
 
 @pytest.mark.parametrize(("revision", "is_blamed"), [("old", True), ("new", False)])

@@ -63,9 +63,7 @@ def between_crashes(world: World, pod: Object) -> Cause | None:
         if status.get("restartCount", 0) < 2 or not started:
             continue
         last = Failing(world, pod, status)
-        has_crashed = last.ended.get("exitCode") not in _STOPPED or last.events(
-            "BackOff", last.ended.get("startedAt")
-        )
+        has_crashed = last.ended.get("exitCode") not in _STOPPED or _has_backed_off_restart(last)
         outlived_s = min(2 * (last.run_s or 0) + _OUTLIVED_S, _BACKOFF_RESET_S)
         if (
             has_crashed
@@ -76,6 +74,12 @@ def between_crashes(world: World, pod: Object) -> Cause | None:
             found = _explain_crash_loop(world, pod, status)
             return replace(found, facts=(fact, *found.facts), log=tuple(world.last_lines(pod, status)))
     return None
+
+
+def _has_backed_off_restart(last: Failing) -> bool:
+    """The backoff of an image pull has the same reason as that of a restart, so the message decides."""
+    backoffs = last.events("BackOff", last.ended.get("startedAt"))
+    return any("restarting failed container" in (each.get("message") or "") for each in backoffs)
 
 
 def unless_crashing(world: World, healthy: Cause, pods: Iterable[Object]) -> Cause:
