@@ -15,7 +15,10 @@ def defaults(request) -> dict[str, str]:
     if not shutil.which(request.param):
         pytest.skip(f"{request.param} is not installed")
     done = subprocess.run([request.param, "--help"], capture_output=True, text=True, check=True)
-    listed = dict(re.findall(r"^  --([\w-]+)(?: '(.*)')?", done.stdout + done.stderr, re.MULTILINE))
+    text = (done.stdout + done.stderr).replace(
+        "math.MaxUint32", str(2**32 - 1)
+    )  # The help names Go's constant.
+    listed = dict(re.findall(r"^  --([\w-]+)(?: '(.*)')?", text, re.MULTILINE))
     assert len(listed) > 70
     return listed
 

@@ -1,11 +1,14 @@
 """The one table of the settings of etcd 3.4 to 3.7 that `flags` does not declare, by their names as flags.
 
-A setting in `NO_EFFECT` is harmless here with any value. One in `LACKING` restricts access or changes a guarantee
-unless it has one of its harmless values, so a member refuses to start with another value. It makes no difference
-whether a setting comes as a flag, a variable or a key of the configuration file (see `command_line`).
+A setting in `NO_EFFECT` is harmless here with any value, but as in etcd a count must be a number. One in `LACKING`
+restricts access or changes a guarantee unless it has one of its harmless values, so a member refuses to start with
+another value. It makes no difference whether a setting comes as a flag, a variable or a key of the configuration
+file (see `command_line`).
 """
 
 from __future__ import annotations
+
+import re
 
 from balsa_base.program.upstream_flags import FALSE, TRUE, Lacking
 
@@ -86,6 +89,10 @@ LACKING = (
     Lacking("enable-grpc-gateway", "Balsa cannot turn the JSON gateway off", TRUE),
     Lacking("bcrypt-cost", "Balsa hashes passwords with a cost of 10", [str(cost) for cost in range(11)]),
 )
+_COUNT = re.compile(
+    r"(experimental-)?(max-.*|.*-(limit|entries|megabytes))"
+)  # among the names in `NO_EFFECT`
+_NUMBER = re.compile(r"(-?\d[\d.e+]*)?")  # A configuration file may write 8e+09, and a template nothing.
 _NO_EFFECT = {name: reason for reason, names in NO_EFFECT.items() for name in names.split()}
 _LACKING = {name: lacking for lacking in LACKING for name in lacking.names.split()}
 NAMES = frozenset({*_NO_EFFECT, *_LACKING})
@@ -93,6 +100,8 @@ NAMES = frozenset({*_NO_EFFECT, *_LACKING})
 
 def refusal(name: str, value: str) -> str | None:
     """Return why a member must not start with one of the `NAMES`, or None if this value is harmless."""
+    if _COUNT.fullmatch(name) and not _NUMBER.fullmatch(value):
+        return f"{value!r} is not a number"
     lacking = _LACKING.get(name)
     return None if lacking is None or value.lower() in ("", *lacking.harmless) else lacking.reason
 

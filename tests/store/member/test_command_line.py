@@ -78,6 +78,13 @@ def test_a_harmless_setting_is_reported_with_a_reason(given, setting):
     assert list(given(name, value).without_effect.values()) == [etcd_flags.why_without_effect(name)]
 
 
+@pytest.mark.parametrize("name", ["max-wals", "snapshot-catchup-entries", "compaction-batch-limit"])
+def test_a_count_without_effect_must_still_be_a_number(given, name, capsys):
+    with pytest.raises(SystemExit):
+        given(name, "many")
+    assert "'many' is not a number" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(
     "setting",
     [
