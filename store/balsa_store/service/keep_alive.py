@@ -15,7 +15,7 @@ from itertools import islice
 
 from balsa_store.errors import NoLeader, TimedOut
 from balsa_store.mvcc.errors import LeaseNotFound, RequestError
-from balsa_store.service.leader_check import LeaderCheck, require_leader_after_election
+from balsa_store.service.leader_check import checking_leader, require_leader_after_election
 from balsa_store.service.service import StoreService
 from balsa_store.state.machine import LeaseResult
 
@@ -35,27 +35,20 @@ async def renewals(
     """
     if wants_leader:
         await require_leader_after_election(service)
-    leader = LeaderCheck.started(service, wake) if wants_leader else None
-    try:
+    with checking_leader(service, wake, wants_leader) as check_leader:
         while not has_ended():
-            if leader is not None:
-                leader()
+            check_leader()
             wake.clear()
             if not (ids := list(islice(iter(take, None), MAX_RENEWALS_AT_ONCE))):
                 await wake.wait()
                 continue
-            if leader is None:
-                results, error = await renew_batch(service, ids)
-            else:
+            if wants_leader:
                 await require_leader_after_election(service)
-                results, error = await leader.unless_failed(renew_batch(service, ids))
+            results, error = await check_leader.unless_failed(renew_batch(service, ids))
             if results:
                 yield results
             if error is not None:
                 raise error
-    finally:
-        if leader is not None:
-            leader.stop()
 
 
 async def renew_batch(service: StoreService, ids: list[int]) -> tuple[list[LeaseResult], RequestError | None]:

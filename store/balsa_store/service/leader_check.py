@@ -38,7 +38,10 @@ def checking_leader(service: StoreService, wake: asyncio.Event, is_wanted: bool)
     """Yield a callable that raises NoLeader once the member has been without a leader for too long; `wake` is set
     at that moment. Raises NoLeader at once if there is no leader now. Nothing is checked unless `is_wanted`.
     """
-    leader = (LeaderCheck.started if is_wanted else LeaderCheck)(service, wake)
+    leader = LeaderCheck(service, wake)
+    if is_wanted:
+        service.require_leader()
+        leader.poll()
     try:
         yield leader
     finally:
@@ -54,14 +57,6 @@ class LeaderCheck:
         self._leaderless_since: float | None = None
         self._has_failed = False
         self._work: asyncio.Timeout | None = None
-
-    @classmethod
-    def started(cls, service: StoreService, wake: asyncio.Event) -> LeaderCheck:
-        """Begin to check, until `stop`. Raises NoLeader if there is no leader now."""
-        service.require_leader()
-        check = cls(service, wake)
-        check.poll()
-        return check
 
     def poll(self) -> None:
         loop = asyncio.get_running_loop()
