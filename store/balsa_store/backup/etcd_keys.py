@@ -16,7 +16,7 @@ from struct import Struct
 
 import msgspec
 
-from balsa_base.encodings.protobuf import bytes_field, varint
+from balsa_base.encodings.protobuf import bytes_field, read_varint, varint
 from balsa_store.bbolt.pages import LEAF_ELEMENT, PAGE
 from balsa_store.bbolt.writer import NODE_BYTES, Columns, Entry, Leaf
 from balsa_store.mvcc import slices
@@ -203,7 +203,4 @@ def _read_usual(data: bytes) -> Record | None:
 
 @lru_cache(maxsize=4096)
 def _number(encoded: bytes) -> int:
-    number = 0
-    for byte in encoded[::-1]:
-        number = number << 7 | byte & 0x7F
-    return number
+    return read_varint(encoded, 0)[0] if encoded else 0
