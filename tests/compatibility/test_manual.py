@@ -11,7 +11,7 @@ import pytest
 
 from balsa_tools.commands import kind, parser
 from tests.compatibility import manual
-from tests.compatibility.release import ROOT, is_known
+from tests.compatibility.release import RELEASES, ROOT, is_known
 from tests.support import own_machine
 from tests.support.waiting import stretched
 
@@ -32,8 +32,8 @@ def test_every_block_is_classified() -> None:
 
 @pytest.mark.core
 def test_the_changelog_has_each_upgrade_step() -> None:
-    unreleased = (ROOT / "CHANGELOG.md").read_text().partition("\n## Unreleased\n")[2].partition("\n## ")[0]
-    text = " ".join(unreleased.split())
+    newer, _ = (ROOT / "CHANGELOG.md").read_text().split(f"\n## {RELEASES[manual.COMMIT]}\n")
+    text = " ".join(newer.split())
     steps = {step for session in manual.SESSIONS for step in manual.upgrade_steps_of(session)}
     assert {step for step in steps if f"- **{step}" not in text} == set()
 
