@@ -190,8 +190,6 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     sockets = _listen(args)
     if not await _ends_before_stop(lifecycle, _start(engine, [sock for sock, *_ in sockets])):
         return  # stopped during the start, in which a repair may wait long for other members
-    if args.peer_trust is PeerTrust.ANYBODY and settings.is_alone(args):
-        _refuse_peers_while_alone(config, engine)
     # This is a plain signal handler, since the event loop would run its own only after the timers.
     signal.signal(signal.SIGCONT, lambda *_: engine.note_suspension())
     calls = Calls(timed=args.metrics == "extensive")
@@ -332,16 +330,6 @@ def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLCon
     return server, client
 
 
-def _refuse_peers_while_alone(config: RaftConfig, engine: RaftNode) -> None:
-    """Fail each handshake on the peer port until a second member is added. Anybody could read the log there."""
-
-    def judge(*_: object) -> int | None:
-        return None if len(engine.status().members) > 1 else ssl.ALERT_DESCRIPTION_ACCESS_DENIED
-
-    assert config.server_tls is not None
-    config.server_tls.sni_callback = judge
-
-
 async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> RaftConfig:
     cert = args.peer_cert_file
     key = args.peer_key_file
@@ -366,6 +354,7 @@ async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> R
             advertise_client_urls=urls.split(args.advertise_client_urls or args.listen_client_urls),
             server_tls=server,
             client_tls=client,
+            refuses_peers_while_alone=args.peer_trust is PeerTrust.ANYBODY and settings.is_alone(args),
             heartbeat_interval_s=args.heartbeat_interval / 1000,
             election_timeout_s=args.election_timeout / 1000,
             snapshot_count=args.snapshot_count,

@@ -90,6 +90,9 @@ class RaftConfig:
     client_tls: ssl.SSLContext | None = None
     """Mutual TLS between peers: both contexts verify, the common name is the member's name. Without them there
     is no listening at all (tests drive the engine through a transport of their own)."""
+    refuses_peers_while_alone: bool = False
+    """Fail each handshake on the peer port until a second member is added. If `server_tls` accepts any
+    certificate, anybody could read the log there."""
     heartbeat_interval_s: float = HEARTBEAT_INTERVAL_S
     election_timeout_s: float = ELECTION_TIMEOUT_S
     snapshot_count: int = 10_000

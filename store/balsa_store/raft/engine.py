@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+import ssl
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -364,6 +365,8 @@ class RaftNode:
         config = self._config
         if config.server_tls is None or config.client_tls is None:
             raise ValueError("peers need mutual TLS: give server_tls and client_tls")
+        if config.refuses_peers_while_alone:
+            config.server_tls.sni_callback = self._refuse_while_alone
         me = storage.membership.members.get(storage.member_id)
         listen_urls = config.listen_urls or (me.peer_urls if me is not None else ())
         return PeerTransport(
@@ -377,6 +380,9 @@ class RaftNode:
             partial(answers.of_running, storage),
             self._answer_hash,
         )
+
+    def _refuse_while_alone(self, *_: object) -> int | None:
+        return None if len(self.status().members) > 1 else ssl.ALERT_DESCRIPTION_ACCESS_DENIED
 
     async def _hand_over_and_drain(self) -> None:
         deadline = self._clock() + DRAIN_S

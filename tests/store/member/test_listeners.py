@@ -13,6 +13,7 @@ from balsa_certs.tls import client_context
 from balsa_store.client import StoreClient
 from balsa_store.member import urls
 from balsa_store.raft.network.discovery import who_is_there
+from balsa_store.raft.network.transport import PeerTransport
 from tests.store.members import Cluster, client_context_of, running_cluster
 from tests.support.ports import free_port
 
@@ -113,3 +114,18 @@ async def test_an_open_peer_port_is_closed_until_a_member_is_added(tmp_path, tls
         async with StoreClient([member.url], client_context(member.data_dir / "client-tls/ca.crt")) as client:
             await client.member_add(["https://127.0.0.1:1"], is_learner=True)
         assert len((await who_is_there(peer_urls, as_peer)).members) == 2
+
+
+@in_process
+async def test_an_open_peer_port_is_closed_from_the_start(tmp_path, tls, monkeypatch):
+    listen, outcomes = PeerTransport.start, []
+
+    async def listen_and_connect(transport, receiver):
+        await listen(transport, receiver)
+        asking = who_is_there(transport._listen_urls, transport._client_tls)
+        outcomes.extend(await asyncio.gather(asking, return_exceptions=True))
+
+    monkeypatch.setattr(PeerTransport, "start", listen_and_connect)
+    async with without_certificates(Cluster(tmp_path, tls, 1), "--peer-auto-tls").running():
+        (outcome,) = outcomes
+        assert "ACCESS_DENIED" in str(outcome)
