@@ -20,9 +20,9 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import NamedTuple
 
-from balsa_base.program.installation import PACKAGES
-
 RESULTS = "BALSA_TEST_REACH"  # the directory for what is recorded
+# This module must not import the source's packages, because they would be loaded before the hook is installed.
+_PACKAGE_PREFIX = "balsa_"
 _FILE, _BUILTIN = "calls", "__called__"
 # While Python exits, it removes the builtins that were added, and later the others, including `NameError`.
 # Finalizers run after that, so a probe does nothing if its builtin is gone.
@@ -92,7 +92,7 @@ class _Finder:
         self._root, self._notes = root, notes
 
     def find_spec(self, name: str, path: Sequence[str] | None, _: object = None) -> ModuleSpec | None:
-        if name.partition(".")[0] not in PACKAGES or not (spec := PathFinder.find_spec(name, path)):
+        if not name.startswith(_PACKAGE_PREFIX) or not (spec := PathFinder.find_spec(name, path)):
             return None
         if type(spec.loader) is not SourceFileLoader or not Path(spec.origin).is_relative_to(self._root):
             return None

@@ -1,7 +1,6 @@
 """The gate fails a file that is only imported, and a needless exception."""
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -80,6 +79,7 @@ import balsa_certs.half_tested, balsa_certs.tested, balsa_node.called_in_a_fork,
 
 def test_everything_can_be_imported():
     import balsa_node.called_at_import, balsa_node.data, balsa_node.only_imported
+    import balsa_base.program.installation  # The gate's own process imports it too.
 
 def test_signs():
     assert balsa_certs.tested.sign.__doc__ == "Return 1 or -1."
@@ -116,9 +116,7 @@ def test_the_whole_gate_on_a_small_project(tmp_path):
     environment = {"PATH": os.environ["PATH"], "PYTHONPATH": layout.python_path(tmp_path)}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     failed = [
-        each[7:]
-        for each in done.stdout.splitlines()
-        if each.startswith("FAILED") and not re.search("__init__|installation", each)
+        each[7:] for each in done.stdout.splitlines() if each.startswith("FAILED") and "__init__" not in each
     ]
     assert (failed, done.returncode) == (
         [
