@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,14 @@ NEVER = {
     "balsa_node.runtime.interface",
 }
 WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "balsa_launcher.components"}
+# Scripts run `balsa store get` in loops, so it must not wait for the modules of the store's other commands.
+# `--help` ends it after the parsing, because the error about a missing cluster needs further modules.
+NOT_FOR_KEYS = {
+    "balsa_launcher.health",
+    "balsa_store.mvcc.query",
+    "balsa_tools.commands.store.grammar",
+    "http.client",
+}
 BY_ARGPARSE = {"dataclasses"} if sys.version_info >= (3, 14) else set()  # for its colours
 
 
@@ -43,6 +52,9 @@ BY_ARGPARSE = {"dataclasses"} if sys.version_info >= (3, 14) else set()  # for i
         ("--help", "argparse", {*WITHOUT_REQUESTS, "dataclasses", "json", "msgspec"} - BY_ARGPARSE),
         ("env", "balsa_launcher.store_access", WITHOUT_REQUESTS),
         ("status", "balsa_tools.commands.status", NEVER),
+        ("store get --help", "balsa_tools.commands.store.keys", NOT_FOR_KEYS),
+        ("store put --help", "balsa_tools.commands.store.keys", NOT_FOR_KEYS),
+        ("store del --help", "balsa_tools.commands.store.keys", NOT_FOR_KEYS),
     ],
 )
 def test_a_frequent_command_does_without_the_slow_imports(tmp_path, words, needed, unwanted):
@@ -50,10 +62,12 @@ def test_a_frequent_command_does_without_the_slow_imports(tmp_path, words, neede
     home.root.mkdir()
     spec_file.write(home, spec_file.create())
     environment = {**os.environ, "BALSA_HOME": str(home.root)}
-    subprocess.run([sys.executable, "-c", PROGRAM, listing, words], cwd=ROOT, env=environment, check=True)
+    command = [sys.executable, "-c", PROGRAM, listing, *words.split()]
+    subprocess.run(command, cwd=ROOT, env=environment, check=True)
     imported = set(listing.read_text().split())
     assert needed in imported
     assert imported & unwanted == set()
+    assert all(map(find_spec, unwanted)), "a module was renamed, so its absence proves nothing"
 
 
 def test_the_help_names_the_components_that_there_are():
