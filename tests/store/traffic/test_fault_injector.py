@@ -1,4 +1,5 @@
-"""A fault harms neither the clients that it does not name, nor the terminal of whoever reads its effects."""
+"""A fault does what docs/reference/faults.md says. It harms neither the clients that it does not name, nor the
+terminal of whoever reads its effects."""
 
 import asyncio
 from contextlib import ExitStack
@@ -15,6 +16,8 @@ from balsa_store.traffic.faults import rules
 from tests.store.api.grpc.peer import Peer, framed
 from tests.store.members import running_cluster
 from tests.store.traffic.clients import identify_as
+from tests.support.virtual_time import now
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 
@@ -25,12 +28,12 @@ async def store(tls, tmp_path, monkeypatch):
     journals.create(journal)
     monkeypatch.setattr(faults, "directory", tmp_path)
 
-    def arm(kind, client):
-        fault = {"kind": kind, "journal": journal.name, "clients": [client]}
+    def arm(kind, client, **options):
+        fault = {"kind": kind, "journal": journal.name, "clients": [client], **options}
         faults.obey(faults.Faults(client_faults=[fault]))
 
-    async def connect(program):
-        identify_as(monkeypatch, program=program, pid=4711)
+    async def connect(program, pid=4711):
+        identify_as(monkeypatch, program=program, pid=pid)
         peer = await Peer.connect(cluster.members[0].port, tls.client_context())
         cleanup.callback(peer.transport.abort)
         await asyncio.sleep(0.1)
@@ -44,6 +47,96 @@ async def store(tls, tmp_path, monkeypatch):
 
 def watch(peer, key, **headers):
     return peer.open("Watch", framed(pb.WatchRequest(create_request={"key": key})), **headers)
+
+
+async def value_of(peer, key, **options):
+    return b"".join(record.value for record in (await peer.call("Range", key=key, **options)).kvs)
+
+
+def send_put(peer, key, value):
+    return peer.open("Put", framed(pb.PutRequest(key=key, value=value)), end=True)
+
+
+async def test_one_write_below_the_prefix_is_applied_and_loses_its_reply(store):
+    peer = await store.connect("jobsvc")
+    store.arm("lose-reply", "program/jobsvc", key="/jobs/")
+    await peer.call("Put", key=b"/other", value=b"1")
+    stream = send_put(peer, b"/jobs/7", b"1")
+    await asyncio.sleep(1)
+    assert peer.is_closed
+    assert not peer.data[stream]
+    again = await store.connect("jobsvc")
+    assert await value_of(again, b"/jobs/7") == b"1"
+    await again.call("Put", key=b"/jobs/7", value=b"2")
+    assert journals.effects(store.journal) == [
+        "the Put of /jobs/7 by jobsvc (pid 4711) was applied at revision 3, and its reply was lost"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("direction", "applied_s", "answered_s"), [("in", 2, 2), ("out", 0, 2), ("both", 2, 4)]
+)
+async def test_a_delay_holds_back_only_its_direction(store, direction, applied_s, answered_s):
+    peer = await store.connect("jobsvc")
+    bystander = await store.connect("bystander")
+    store.arm("client-delay", "program/jobsvc", delay_s=2.0, direction=direction)
+    began_s = now()
+    stream = send_put(peer, b"a", b"1")
+    await eventually(lambda: value_of(bystander, b"a"), "the write")
+    assert now() - began_s == pytest.approx(applied_s, abs=0.6)
+    await peer.read(stream)
+    assert now() - began_s == pytest.approx(answered_s, abs=0.6)
+
+
+async def test_what_a_silenced_client_has_sent_arrives_when_the_fault_ends(store):
+    peer = await store.connect("jobsvc")
+    bystander = await store.connect("bystander")
+    store.arm("client-drop", "program/jobsvc")
+    stream = send_put(peer, b"a", b"1")
+    await asyncio.sleep(3)
+    assert await value_of(bystander, b"a") == b""
+    faults.obey(faults.Faults())
+    await peer.read(stream)
+    assert await value_of(bystander, b"a") == b"1"
+
+
+@pytest.mark.parametrize("prefix", ["", "/leader"])
+async def test_a_client_is_silent_until_its_lease_has_expired_by_itself(store, prefix):
+    peer = await store.connect("jobsvc")
+    bystander = await store.connect("bystander", pid=4712)
+    lease = (await peer.call("LeaseGrant", TTL=3)).ID
+    granted_s = now()
+    if prefix:
+        store.arm("expire-lease", "all", key=prefix)
+    await peer.call("Put", key=b"/leader", value=b"me", lease=lease)
+    if prefix:  # Only the process that made the put is cut off.
+        assert await value_of(bystander, b"/leader") == b"me"
+    else:
+        store.arm("expire-lease", "all")
+    assert await value_of(peer, b"/leader") == b""
+    assert 3 <= now() - granted_s < 4
+
+
+async def test_only_serializable_reads_below_the_prefix_are_stale(store):
+    peer = await store.connect("jobsvc")
+    for key in (b"/jobs/7", b"/other"):
+        await peer.call("Put", key=key, value=b"old")
+    store.arm("stale-read", "program/jobsvc", key="/jobs/")
+    for key in (b"/jobs/7", b"/other"):
+        await peer.call("Put", key=key, value=b"new")
+    stale = await peer.call("Range", key=b"/jobs/7", serializable=True)
+    assert (stale.kvs[0].value, stale.header.revision) == (b"old", 3)
+    assert await value_of(peer, b"/jobs/7") == b"new"
+    assert await value_of(peer, b"/other", serializable=True) == b"new"
+
+
+async def test_a_stale_read_lags_no_further_than_a_compaction_allows(store):
+    peer = await store.connect("jobsvc")
+    store.arm("stale-read", "program/jobsvc")
+    for value in (b"2", b"3", b"4"):
+        await peer.call("Put", key=b"a", value=value)
+    await peer.call("Compact", revision=3)
+    assert await value_of(peer, b"a", serializable=True) == b"3"
 
 
 async def test_an_effect_escapes_the_name_of_its_client(store):

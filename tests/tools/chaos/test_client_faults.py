@@ -1,13 +1,17 @@
-"""The words of the faults of the store's clients, and their place in a plan."""
+"""The words of the faults of the store's clients, their place in a plan, and their injection."""
 
+import json
 import shlex
+from contextlib import closing
 
 import pytest
 
+from balsa_base.program.client_faults import EFFECT, Entry, Journal
 from balsa_tools.chaos import plan
 from balsa_tools.chaos.catalog import clients
 from balsa_tools.chaos.schedule import Schedule
 from balsa_tools.chaos.words import BadPlan
+from tests.cluster.simulated.cluster import SMALL
 
 STORE = {f"store-{number}": "store" for number in (1, 2, 3)}
 
@@ -74,3 +78,56 @@ def test_an_existing_etcd_is_refused():
         BadPlan, match="lose-reply acts inside the store: this cluster runs on an existing etcd"
     ):
         Schedule(planned("lose-reply all"), {"apiserver-1": "apiserver"})
+
+
+@pytest.fixture
+def cluster(sim, monkeypatch):
+    """Simulated members run no code, so they never confirm a fault."""
+    monkeypatch.setattr("balsa_launcher.faults.journals.await_members", lambda *_: None)
+    sim.up(f"{SMALL} --nodes 0")
+    sim.put("namespaces", "default")
+    return sim
+
+
+def armed(sim):
+    path = sim.home.faults / "store-1"
+    return json.loads(path.read_text())["client_faults"] if path.exists() else []
+
+
+@pytest.mark.costly
+def test_a_fault_of_pods_applies_to_those_that_are_running(cluster):
+    for name, app, phase in (
+        ("web-0", "web", "Running"),
+        ("web-1", "web", "Pending"),
+        ("db-0", "db", "Running"),
+    ):
+        cluster.put("pods", name, metadata={"labels": {"app": app}}, spec={}, status={"phase": phase})
+    output = cluster.balsa("chaos inject client-cut pod/web-1")
+    assert "no running pod matches pod/web-1 in the namespace default" in output
+    assert armed(cluster) == []
+    cluster.balsa("chaos inject client-cut app=web")
+    cluster.balsa("chaos inject client-drop pod/db-0")
+    assert [fault["clients"] for fault in armed(cluster)] == [["pod/default/web-0"], ["pod/default/db-0"]]
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("effect", "expected"),
+    [
+        ("the reply to jobsvc was lost", "the reply to jobsvc was lost"),
+        (None, "the fault had no effect, because jobsvc changed no key below /jobs/ meanwhile"),
+    ],
+)
+def test_a_round_reports_the_effect_or_that_there_was_none(cluster, effect, expected):
+    def affect_a_client():
+        (fault,) = armed(cluster)
+        with closing(Journal(cluster.home.faults / fault["journal"])) as journal:
+            journal.append(Entry(EFFECT, 1, effect))
+
+    if effect:
+        cluster.clock.after(1.5, affect_a_client)
+    fault = "lose-reply jobsvc key=/jobs/ for=2s"
+    output = cluster.balsa(f"chaos --seed 1 --rounds 1 --store-clients 0 --fault '{fault}'")
+    assert expected in output
+    assert ("had no effect" in output) == (effect is None)
+    assert armed(cluster) == []
