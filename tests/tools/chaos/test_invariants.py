@@ -1,0 +1,67 @@
+"""What `balsa chaos --observe` concludes from the answers of an invariant."""
+
+import asyncio
+import time
+from contextlib import nullcontext
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from balsa_tools.chaos import checks, invariants, probes
+from balsa_tools.chaos import plan as plans
+from balsa_tools.chaos.outcome import Outcome
+
+HELD = ["  ✓ the invariant stock held"]
+
+
+@pytest.fixture
+def observe(virtual_time, monkeypatch):
+    """Observe for as many seconds as `answers` has letters: t for true, f for false, and - for no answer."""
+
+    def run(answers, options=""):
+        async def probe():
+            answer = answers[int(virtual_time.elapsed_s)]
+            if answer == "-":
+                raise ConnectionRefusedError("refused")
+            return "it is negative" if answer == "f" else ""
+
+        async def watch():
+            async with invariants.watched(cluster, plan, outcome, lambda: virtual_time.elapsed_s):
+                await asyncio.sleep(len(answers) - 0.5)
+            return outcome
+
+        monkeypatch.setattr(probes, "without_api", lambda *_: nullcontext(probe))
+        check = checks.parse_invariant(f"shop.py:stock name=stock every=1s {options}")
+        plan = replace(plans.of(plans.Settings({"seed": "1"}, {})), checks=(check,))
+        cluster = SimpleNamespace(spec=SimpleNamespace(is_store_only=True))
+        outcome = Outcome(1, time.time())
+        return asyncio.run(watch())
+
+    return run
+
+
+@pytest.mark.parametrize(("answers", "options"), [("ttt", ""), ("t------t", ""), ("t--t--t", "tolerate=3s")])
+def test_an_invariant_holds_through_a_tolerated_silence(observe, answers, options):
+    outcome = observe(answers, options)
+    assert (outcome.violations, outcome.doubts) == ([], [])
+    assert invariants.held_lines(outcome) == HELD
+
+
+@pytest.mark.parametrize("answers", ["tftft", "tf-"])
+def test_a_false_invariant_is_reported_once(observe, answers):
+    outcome = observe(answers)
+    assert outcome.violations == ["The invariant stock was false: it is negative."]
+    assert outcome.doubts == invariants.held_lines(outcome) == []
+
+
+def test_a_silence_that_is_not_tolerated_is_a_violation(observe):
+    outcome = observe("t----t", "tolerate=3s")
+    assert outcome.violations == ["The invariant stock had no answer for 4.0 s; 3 s are tolerated."]
+    assert invariants.held_lines(outcome) == []
+
+
+def test_no_answer_at_the_end_is_inconclusive(observe):
+    outcome = observe("tt-")
+    assert outcome.doubts == ["The invariant stock had no answer at the end."]
+    assert outcome.violations == invariants.held_lines(outcome) == []
