@@ -2,17 +2,20 @@
 
 import os
 import shlex
+import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from balsa_base.program import logs
+from balsa_base.program import logs, process_table
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_control_plane.apiserver import main as apiserver
 from balsa_launcher import components
 from balsa_launcher.supervisor import fork
-from balsa_tools.envtest import programs
+from balsa_tools.envtest import children, programs
 from tests.cluster.simulated.cluster import names_in
+from tests.support.waiting import stretched, until
 
 
 @pytest.fixture
@@ -96,3 +99,40 @@ def test_the_extras_are_administrators_and_end_with_the_api_server(
     programs.main("kube-apiserver", extras, [*flags, f"--bind-address={address}", "--secure-port=7000"])
     assert tokens == [f"{configs[0].token},balsa:envtest,balsa:envtest,system:masters", "theirs,jane,1"]
     assert (configs[0].server, started, len(ended)) == (server, expected, len(expected))
+
+
+def test_without_linux_an_extra_is_a_program_that_is_killed_after_the_api_server(tmp_path, monkeypatch):
+    def command(_entry_point, *words):
+        return ["sh", "-c", 'echo $$ "$@" > "$0"; exec sleep 600', str(noted), *words]
+
+    noted = tmp_path / "noted"
+    monkeypatch.setattr(children, "sys", SimpleNamespace(platform="darwin"))
+    monkeypatch.setattr(children, "child_command", command)
+    with children.running({"scheduler": ["--secure-port=0"]}):
+        pid, *words = until(lambda: noted.exists() and noted.read_text().split(), "the child's start")
+        assert words == ["scheduler", "--secure-port=0"]
+        assert os.getpgid(int(pid)) != os.getpgrp(), "Ctrl-C must reach only the API server"
+    assert process_table.state(int(pid)) == ""
+
+
+def test_without_linux_an_extra_exits_when_the_api_server_is_killed(monkeypatch):
+    def serve(flags):
+        os.write(started_writer, " ".join(flags).encode())
+        threading.Event().wait(stretched(20))
+
+    monkeypatch.setattr(components, "load", {"scheduler": serve}.get)
+    lifeline, lifeline_writer = os.pipe()
+    started, started_writer = os.pipe()
+    if not (pid := os.fork()):
+        try:
+            os.dup2(lifeline, 0)
+            os.close(lifeline_writer)
+            children.main("scheduler", "--secure-port=0")
+        finally:
+            os._exit(99)
+    os.close(lifeline)
+    os.close(started_writer)
+    with os.fdopen(lifeline_writer, "wb"), os.fdopen(started, "rb", 0) as output:
+        assert output.read(100) == b"--secure-port=0"
+        assert os.waitpid(pid, os.WNOHANG) == (0, 0)
+    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 1
