@@ -1,0 +1,58 @@
+"""`balsa chaos --app` gives the program a temporary store, and removes that store however the run ends."""
+
+import os
+import tempfile
+
+import pytest
+
+from balsa_tools.chaos.application import run
+from balsa_tools.commands import chaos_application
+from tests.cluster.simulated.cluster import names_in
+
+
+@pytest.fixture
+def temporary(sim, monkeypatch):
+    """Return the directory of temporary files."""
+    (directory := sim.directory / "t").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(directory))
+    return directory
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--app true --minutes 1", "--app chooses its own faults and checks, so it takes no minutes"),
+        ("--app true --dry-run", "so it takes no dry-run"),
+        ("--app true --fault kill", "a fault of --app must be one of lose-reply, "),
+        ("--app true -- ./missing", "the command ./missing that follows --app is not found"),
+        ("--app ' '", "--app needs the command line of a program"),
+    ],
+)
+def test_a_wrong_command_line_starts_nothing(sim, temporary, flags, message):
+    output = sim.balsa(f"chaos {flags}")
+    assert message in output
+    assert output.endswith("exit 2\n")
+    assert names_in(temporary) == []
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(("is_interrupted", "status"), [(False, 1), (True, 130)])
+def test_the_program_is_led_to_a_temporary_store(sim, temporary, monkeypatch, is_interrupted, status):
+    async def test_program(cluster, application, outcome, say):
+        given.update(os.environ, spec=cluster.spec, application=application)
+        if is_interrupted:
+            raise KeyboardInterrupt
+        outcome.violations.append("It wrote twice.")
+
+    given = {}
+    monkeypatch.setattr(run, "run", test_program)
+    monkeypatch.setattr(chaos_application, "_is_free", lambda _: True)
+    monkeypatch.setenv("ETCD_ENDPOINTS", "http://127.0.0.1:1")
+    output = sim.balsa("chaos --app ./service --seed 7 --fault lose-reply --tolerate 3s -- true")
+    assert given["ETCDCTL_ENDPOINTS"] == given["ETCD_ENDPOINTS"] == "http://127.0.0.1:2379"
+    assert given["spec"].is_store_only
+    assert given["application"] == run.Application("./service", "true", ["lose-reply"], 60, 3)
+    assert "The seed is 7. The temporary store is at http://127.0.0.1:2379.\n" in output
+    assert output.endswith(f"exit {status}\n")
+    assert (sim.directory / "report.html").exists()
+    assert names_in(temporary) == []
