@@ -12,8 +12,6 @@ from tests.tools.chaos.application.rehearsal import Rehearsal
 
 pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
 
-SETTINGS = (b"/settings/", b"/settings0")
-
 
 @pytest.fixture
 async def chaos(tls, tmp_path, monkeypatch):
@@ -34,12 +32,26 @@ class Service:
 
 
 class RetriesAnIncrement(Service):
+    key = b"/orders"
+
     async def command(self):
         for _ in range(2):
             with suppress(StoreError):
-                await self.store.put(b"/orders", b"%d" % (await self.number(b"/orders") + 1))
+                await self.store.put(self.key, b"%d" % (await self.number(self.key) + 1))
                 break
         return ""
+
+
+class RetriesWithABinaryKey(RetriesAnIncrement):
+    key = b"/orders\xff\x01"
+
+
+class RetriesAndExits(Service):
+    key = b"/orders"
+
+    async def main(self):
+        await RetriesAnIncrement.command(self)
+        return 0
 
 
 class RepeatsTheSameValue(Service):
@@ -69,6 +81,8 @@ class WaitsForALaggingMember(ReadsItsWriteSerializably):
 
 
 class Cache(Service):
+    keys = (b"/settings/", b"/settings0")
+
     async def main(self):
         while True:
             with suppress(StoreError):
@@ -76,9 +90,9 @@ class Cache(Service):
             await asyncio.sleep(0.1)
 
     async def follow(self):
-        listing = await self.store.range(*SETTINGS)
+        listing = await self.store.range(*self.keys)
         await asyncio.sleep(0.001)  # In virtual time, the list would otherwise not come before the watch.
-        async for _ in self.store.watch(*SETTINGS, start_revision=self.first_revision(listing)):
+        async for _ in self.store.watch(*self.keys, start_revision=self.first_revision(listing)):
             pass
 
     def first_revision(self, listing):
@@ -88,6 +102,10 @@ class Cache(Service):
         for key in (b"/settings/colour", b"/settings/size"):
             await self.store.put(key, b"1")
         return ""
+
+
+class CacheOfAllKeys(Cache):
+    keys = (b"\0", b"\0")
 
 
 class WatchesWithoutARevision(Cache):
@@ -140,6 +158,19 @@ class FencesItsResult(WritesAResultWithoutAFence):
         return [Compare.create_revision(b"/claim", "=", revision)]
 
 
+class HasTwoBinaryClaims(Service):
+    """The keys share their printable prefix, so the fault at the second claim strikes the first one."""
+
+    async def command(self):
+        for claim, result in ((b"/claim\x01", b"/first"), (b"/claim\x02", b"/second")):
+            lease = (await self.store.lease_grant(2)).id
+            revision = (await self.store.put(claim, b"mine", lease)).revision
+            fence = [Compare.create_revision(claim, "=", revision)] if result == b"/first" else []
+            await self.store.txn(fence, [Op.put(result, b"done")])
+            await self.store.delete_range(claim)
+        return ""
+
+
 class NeverConnectsAgain(Cache):
     is_broken = False
 
@@ -164,6 +195,8 @@ def by_name(value):
     ("program", "fault", "evidence"),
     [
         (RetriesAnIncrement, "lose-reply /orders", "once more than in any run without the fault"),
+        (RetriesWithABinaryKey, r"lose-reply /orders\xff\x01", "once more than in any run"),
+        (RetriesAndExits, "lose-reply /orders", "once more than in any run"),
         (ReadsItsWriteSerializably, "stale-read", "the command failed (the status is old)"),
         (WatchesWithoutARevision, "delay-watch /settings/", "so it missed the change of /settings/colour"),
         (IgnoresACompaction, "compact-watch /settings/", "it neither listed nor watched again"),
@@ -189,6 +222,7 @@ async def test_a_bug_is_shown_with_its_requests_and_a_fix(chaos, program, fault,
     [
         (RepeatsTheSameValue, ["lose-reply /orders"]),
         (Cache, ["client-cut", "compact-watch /settings/", "delay-watch /settings/"]),
+        (CacheOfAllKeys, [r"compact-watch \x00"]),
         (RegistersAgain, ["expire-lease /services/web"]),
         (FencesItsResult, ["expire-lease /claim"]),
     ],
@@ -206,6 +240,12 @@ async def test_a_program_that_waits_for_a_lagging_member_is_not_blamed(chaos):
     (verdict,) = outcome.verdicts
     assert verdict.result == "unproven"
     assert "it passed when the member caught up after 0.5 s" in verdict.text
+
+
+async def test_a_claim_is_not_judged_by_the_expiry_of_another_claim(chaos):
+    outcome = await chaos.test(HasTwoBinaryClaims, "expire-lease")
+    results = {verdict.label: verdict.result for verdict in outcome.verdicts}
+    assert results == {r"expire-lease /claim\x01": "held", r"expire-lease /claim\x02": "unproven"}
 
 
 class Exits(Service):

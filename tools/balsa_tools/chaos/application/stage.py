@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from itertools import takewhile
 
 from balsa_launcher import control
 from balsa_launcher.client import ClusterClient
@@ -21,6 +22,7 @@ from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Window
 from balsa_tools.chaos.application.program import Program
 from balsa_tools.chaos.application.trace import Change, History
+from balsa_tools.chaos.catalog.clients import MAX_KEY_BYTES
 
 Exercise = Callable[[], Awaitable[str]]  # It returns how the command has failed, or an empty text.
 
@@ -200,7 +202,7 @@ class Stage:
     @asynccontextmanager
     async def fault(self, kind: str, key: bytes = b"", delay_s: float = 0.0) -> AsyncIterator[None]:
         """Keep a fault of the catalogue in force for the program, but not for the command, while the block runs."""
-        options = [f"key={os.fsdecode(key)}"] if key else []
+        options = [f"key={prefix}"] if (prefix := _printable_prefix(key)) else []
         entry = plans.entry([kind, str(self.program.session), *options, _LONGEST_FAULT])
         strike = schedule.drawn(entry, [], random.Random(0))
         strike = replace(strike, fault=replace(strike.fault, delay_s=delay_s))
@@ -210,3 +212,8 @@ class Stage:
         finally:
             request: control.Faults = {"op": "heal", "ids": [lease]}
             await asyncio.to_thread(lambda: control.call(self._cluster.home, request))
+
+
+def _printable_prefix(key: bytes) -> str:
+    """Return as much of a key as the option `key=` of a fault accepts. The fault may then strike other keys too."""
+    return "".join(takewhile(str.isprintable, key[:MAX_KEY_BYTES].decode(errors="surrogateescape")))

@@ -346,14 +346,15 @@ class Trials:
         if stage.is_one_shot:
             await stage.prepare()
         first = len(stage.requests)
+        prefix = habits.prefix(family)
 
         def expired() -> list[Write]:
             claims = [
                 write for write in trace.writes(_struck(stage.requests[first:], EXPIRE_LEASE)) if write.lease
             ]
-            return [claim for claim in claims[:1] if self._expiry(claim)]
+            return [claim for claim in claims[:1] if claim.key.startswith(prefix) and self._expiry(claim)]
 
-        async with asyncio.TaskGroup() as tasks, stage.fault(EXPIRE_LEASE, habits.prefix(family)):
+        async with asyncio.TaskGroup() as tasks, stage.fault(EXPIRE_LEASE, prefix):
             tasks.create_task(stage.drive())
             await stage.until(expired, habits.run_s + max(ttl_s, 1) + _EXPIRY_MARGIN_S)
         await stage.idle(_REACTION_S)

@@ -20,7 +20,7 @@ from balsa_tools.chaos.fault_kind import FaultKind, Finding, Landing, Syntax, un
 from balsa_tools.chaos.planned import Entry
 from balsa_tools.chaos.words import BadPlan, selector
 
-_MAX_KEY_BYTES = 1024
+MAX_KEY_BYTES = 1024
 _SLACK_S = 5.0  # A run ends the fault itself, in order to learn its effects.
 _PIDS = re.compile(r"[0-9]{1,7}(,[0-9]{1,7})*")
 _NAMED = re.compile(rf"({PROGRAM}|{USER}|{POD})/([^=]+)")
@@ -51,8 +51,8 @@ class ClientFault(FaultKind):
     @classmethod
     def check_options(cls, given: Mapping[str, str]) -> None:
         key = given.get("key")
-        if key is not None and not (key and key.isprintable() and len(key.encode()) <= _MAX_KEY_BYTES):
-            raise BadPlan(f"key must be a prefix of printable text, with at most {_MAX_KEY_BYTES} bytes")
+        if key is not None and not (key and key.isprintable() and len(key.encode()) <= MAX_KEY_BYTES):
+            raise BadPlan(f"key must be a prefix of printable text, with at most {MAX_KEY_BYTES} bytes")
 
     @classmethod
     def complete(cls, entry: Entry) -> Entry:
