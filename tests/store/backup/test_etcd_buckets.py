@@ -129,6 +129,20 @@ def test_the_same_state_comes_back(machine: StoreMachine) -> None:
     assert (again.store.revision, list(again.leases.keys_of(7))) == (6, [b"d"])
 
 
+def test_a_key_that_has_left_its_lease_is_not_attached_to_it_again() -> None:
+    """The key would be deleted when that lease ends."""
+    commands = [
+        kv.PutRequest(b"deleted", b"", lease=8),
+        kv.PutRequest(b"permanent", b"", lease=8),
+        kv.DeleteRangeRequest(b"deleted"),
+        kv.PutRequest(b"permanent", b""),
+    ]
+    machine = StoreMachine(LeaseKeeper(lambda: 0.0))
+    machine.apply(1, [c.encode(command) for command in (c.LeaseGrant(8, 90), *commands)])
+    again = etcd_restore.restore(Buckets(buckets_of(machine)))
+    assert (again.store.revision, list(again.leases.keys_of(8))) == (5, [])
+
+
 def test_a_compaction_that_etcd_has_not_finished_is_finished() -> None:
     keys = {
         revision(2): record(b"gone", b"", 2, 2),

@@ -35,6 +35,11 @@ def test_the_draft_of_a_killed_write_is_discarded(tmp_path):
     assert not new_members.is_vacant(tmp_path / "a")
 
 
+def test_a_file_in_place_of_the_directory_is_not_vacant(tmp_path):
+    (tmp_path / "a").touch()
+    assert not new_members.is_vacant(tmp_path / "a")
+
+
 def test_existing_data_is_not_replaced(tmp_path):
     write(tmp_path, 5)
     with pytest.raises(OSError, match="not empty"):

@@ -59,6 +59,12 @@ def test_round_trip(tmp_path: Path, buckets: Buckets) -> None:
     assert read(tmp_path / "db") == buckets
 
 
+def test_a_leaf_that_is_smaller_than_planned_keeps_its_pages(tmp_path: Path) -> None:
+    buckets = {b"a": numbered(3, 5), b"b": numbered(1, 0)}
+    write(tmp_path / "db", buckets, spare_bytes=PAGE_BYTES)
+    assert read(tmp_path / "db") == buckets
+
+
 KEYS = st.dictionaries(st.binary(min_size=1, max_size=300), st.binary(max_size=300), max_size=40)
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from balsa_store.bbolt.pages import BadFile, Meta
 from balsa_store.bbolt.reader import Reader
-from balsa_store.bbolt.writer import NODE_BYTES, Writer, leaves
+from balsa_store.bbolt.writer import NODE_BYTES, Leaf, Writer, leaves
 from tests.support.tables import outcome
 
 SIZE = 512
@@ -94,6 +94,7 @@ TREES = {
     "a page full of elements": (file(leaf(3, count=31)), 31),
     "one too many": (file(leaf(3, count=32)), "a page has more entries than room"),
     "two too many": (file(leaf(3, count=33)), "a page has more entries than room"),
+    "a branch with too many": (file(struct.pack("<QHHI", 3, 1, 32, 0)), "a page has more entries than room"),
     "a list of free pages": (file(struct.pack("<QHHI", 3, 0x10, 0, 0)), "page 3 is neither branch nor leaf"),
 }
 
@@ -196,3 +197,19 @@ def test_a_leaf_is_filled_to_its_last_byte(more_bytes: int, pages: int) -> None:
     writer = Writer({b"b": leaves([(b"a", b""), (b"b", bytes(NODE_BYTES - 50 + more_bytes))])})
     list(writer.plan())
     assert len(b"".join(writer.pages())) == writer.size_bytes == pages * 4096
+
+
+@pytest.mark.parametrize(
+    ("key_sizes", "children"),
+    [
+        pytest.param([1, 1, NODE_BYTES - 66], 3, id="full"),
+        pytest.param([1, 1, NODE_BYTES - 65], 2, id="one byte more"),
+    ],
+)
+def test_a_branch_is_filled_to_its_last_byte(key_sizes: list[int], children: int) -> None:
+    keys = [bytes([number]) * size for number, size in enumerate(key_sizes)]
+    writer = Writer({b"b": [Leaf(key, 16 + len(key), lambda key=key: ([key], [b""])) for key in keys]})
+    list(writer.plan())
+    _, _, _, _, root, *below = writer.pages()
+    assert struct.unpack_from("<QHH", root)[1:] == (1, children)
+    assert len(below) == (3 if children == 3 else 2 + 3)

@@ -145,7 +145,7 @@ async def test_without_credentials(capsys: pytest.CaptureFixture[str], tmp_path:
     assert "error: " in capsys.readouterr().err
 
 
-def test_only_an_earlier_snapshot_is_overwritten(tmp_path: Path) -> None:
+def test_only_an_earlier_snapshot_is_overwritten(tmp_path: Path, capsys) -> None:
     def saved(revision: int) -> bytes:
         machine, members = etcd_restore.of_values({}, revision), {"m": ["https://127.0.0.1:1"]}
         directory = tmp_path / str(revision)
@@ -158,8 +158,10 @@ def test_only_an_earlier_snapshot_is_overwritten(tmp_path: Path) -> None:
     saved(100)
     latest = saved(200)
     assert (previous.read_text(), file.stat().st_mode & 0o777) == ("notes", 0o600)
+    capsys.readouterr()
     saved(1)
     assert previous.read_bytes() == latest
+    assert f"is now {previous}" in capsys.readouterr().out
 
 
 def test_a_restore_that_fails_leaves_no_directory_that_a_member_would_take(

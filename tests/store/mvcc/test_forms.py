@@ -49,6 +49,12 @@ def test_a_value_goes_to_a_file_unless_it_or_the_store_is_small(space, keep, sma
     assert (type(kept) is ColdRecord, values.has_file, kept.plain()) == (is_cold, is_cold, plain)
 
 
+def test_a_large_store_puts_even_the_smallest_such_value_in_a_file(space):
+    store, plain = MvccStore(LeaseTable(), space), record(SMALL_VALUE_BYTES)
+    store.plain_bytes = LARGE
+    assert [type(store.kept(plain)), *map(type, store.all_kept([plain]))] == [ColdRecord] * 2
+
+
 def test_the_values_of_a_snapshot_are_written_at_once_and_others_when_their_block_is_full(space, monkeypatch):
     monkeypatch.setattr(cold, "BLOCK_BYTES", 200)
     values = ColdValues(space)

@@ -40,6 +40,15 @@ def test_keys_that_are_older_than_the_log_fill_as_many_chunks_as_they_need(monke
     assert finished(loading(MvccView(store).chunks(), LeaseTable())).range(ALL) == store.range(ALL)
 
 
+def test_keys_that_are_newer_than_the_log_are_scanned_in_steps_too(monkeypatch):
+    """The member serves its clients only between two chunks."""
+    monkeypatch.setattr(snapshot, "CHUNK_RECORDS", 2)
+    release(store := filled(b"a"))
+    for key in (b"b", b"c", b"d", b"e", b"f"):
+        store.put(PutRequest(key, b"v"))
+    assert kinds(store).split().count("base") >= 3
+
+
 @pytest.mark.parametrize(("room_bytes", "counts"), [(0, [2, 1]), (-1, [1, 1, 1]), (-400, [1, 1, 1])])
 def test_a_chunk_ends_before_the_record_that_does_not_fit(monkeypatch, room_bytes, counts):
     monkeypatch.setattr(snapshot, "CHUNK_BYTES", 2 * (1 + RECORD_OVERHEAD_BYTES + 100) + room_bytes)
