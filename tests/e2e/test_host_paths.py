@@ -3,7 +3,6 @@ side, a power cycle, and upgrades. One pod mounts all rows of the table."""
 
 from __future__ import annotations
 
-import sys
 from typing import NamedTuple
 
 import pytest
@@ -12,8 +11,9 @@ from tests.compatibility import release
 from tests.e2e.test_changes import SMALL
 from tests.e2e.test_small_machine import PRIVILEGED, Nodes
 from tests.support import own_machine
-from tests.support.layout import python_path
 from tests.support.ordinary_user import USER
+from tests.support.versions import Code
+from tests.support.waiting import until
 
 # What a pod gets: whether it reads the machine's files, and where its writes go.
 MACHINE, OVERLAY, NODE, READ_ONLY = (True, "machine"), (True, "node"), (False, "node"), (True, None)
@@ -78,15 +78,15 @@ class Story(Nodes):
         self.machine.run("mkdir", "release")
         source = release.unpack(RELEASES[version], self.home / "release")
         cache = f"PYTHONPYCACHEPREFIX={self.home}/cache"
-        self.machine.run(
-            "env",
-            f"PYTHONPATH={python_path(source)}",
-            cache,
-            sys.executable,
-            "-m",
-            "balsa_cluster",
-            "up",
-            *SMALL,
+        self.machine.run("env", cache, *Code(source).program("balsa_cluster"), "up", *SMALL)
+
+    def upgrade(self) -> None:
+        self.machine.balsa("down")
+        self.machine.balsa("up")
+        until(
+            lambda: self.kubectl("exec", "first", "--", "echo", "back", check=False),
+            "the pod after the upgrade",
+            wanted=lambda output: output.strip() == "back",
         )
 
 
@@ -106,9 +106,13 @@ def test_a_host_path_is_current_and_keeps_its_meaning(user, version):
         story.on_machine("echo '# stub' >/run/stub.conf; ln -sf ../run/stub.conf /etc/resolv.conf")
         story.start(version)
         story.pod("first", *MOUNTS)
-        written, boot_id = story.rows("first", "touch /lock/held; echo 1 >$p/first"), story.boot_id()
+        written = story.rows("first", "echo 1 >$p/first")
+        if version != "new":
+            story.upgrade()
+        story.sh("first", "touch /lock/held")
+        boot_id = story.boot_id()
         assert story.reading("first", "second") == []
-        machine.balsa(*(("kill", "node-1") if version == "new" else ("up",)))
+        machine.balsa("kill", "node-1")
 
         story.edit("second")
         story.pod("second", *MOUNTS)
