@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from balsa_store.data_version import CONDITIONS_VERSION, SESSIONS_VERSION
+from balsa_store.data_version import CONDITIONS_VERSION, LEASE_TIME, SESSIONS_VERSION
 from balsa_store.lease.table import CHECKPOINT_INTERVAL_S
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.mvcc.slices import SLICE_KEYS
@@ -166,6 +166,49 @@ async def test_a_new_leader_records_many_leases_in_several_commands_at_once(memb
     leases = member.machine.leases
     assert [*map(leases.recorded_remaining_s, leases)] == pytest.approx([1000, 1001, 1002], abs=0.01)
     assert leases.time_records == 2
+
+
+async def test_the_leases_of_a_record_that_fails_are_recorded_by_the_next(member):
+    await member.grant(1000)
+    member.lead()
+    member.engine.failure = OutcomeUnknown()
+    await asyncio.sleep(0.01)
+    member.engine.failure = None
+    await asyncio.sleep(QUIET_INTERVAL_S + 0.1)
+    leases = member.machine.leases
+    assert leases.recorded_remaining_s(leases.find(1000)) == pytest.approx(999, abs=1.1)
+
+
+@pytest.mark.parametrize("meanwhile", ["another term", "another record"])
+async def test_a_late_answer_to_a_record_does_not_make_the_lease_time_jump(member, meanwhile):
+    async def answer_late(command):
+        member.engine.propose = propose
+        result = await propose(command)
+        await asyncio.sleep(50)
+        if meanwhile == "another term":
+            member.lead(False)
+            member.lead()
+        else:
+            await propose(c.encode(c.RecordLeaseTime(2, 0, [])))
+        return result
+
+    member.lead()
+    await member.engine.propose(c.encode(c.EnableVersion(LEASE_TIME.since)))
+    await member.grant(1000)
+    member.engine.propose, propose = answer_late, member.engine.propose
+    await asyncio.sleep(55)
+    assert 0 < member.machine.leases.time_ms <= 5000
+
+
+async def test_a_lease_with_just_as_many_keys_as_a_command_may_delete_shares_that_command(member):
+    member.lead()
+    await member.grant(1000)
+    await asyncio.sleep(QUIET_INTERVAL_S + 0.1)
+    member.machine.apply(0, [c.encode(c.LeaseGrant(id, 2)) for id in (1, 2)])
+    member.machine.apply(0, [c.encode(PutRequest(b"%d" % n, b"", 2)) for n in range(SLICE_KEYS)])
+    member.paused_s = 3
+    (command,) = member.keeper.due(member.machine.leases)
+    assert [id for id, _ in command.leases] == [1, 2]
 
 
 async def test_leases_that_end_together_share_commands_that_delete_a_bounded_number_of_keys(member):

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from balsa_store.backup import new_members, recovery
+from balsa_store.data_version import CONDITIONS_VERSION
 from balsa_store.raft.membership import Membership
 from balsa_store.service.service import StoreService
 from balsa_store.state import log_commands as c
@@ -78,6 +79,32 @@ async def test_a_restarted_follower_reports_the_leaders_figure_at_once(leader, s
     await asyncio.sleep(1.6)
     follower = restarted(leader, source)
     assert await follower.remaining_s() == await leader.remaining_s() == (98 if is_renewed else 58)
+
+
+async def test_a_replayed_record_of_a_short_time_does_not_pass_for_a_recent_one(leader):
+    await asyncio.sleep(39.7)
+    for _ in range(2):
+        await leader.propose(c.encode(c.AskLeaseTime()))
+        await asyncio.sleep(0.01)
+    await asyncio.sleep(1.6)
+    assert await restarted(leader, "log").remaining_s() == 58
+
+
+async def test_a_follower_asks_for_nothing_while_there_are_no_leases(leader):
+    await asyncio.sleep(10.2)
+    await leader.propose(c.encode(c.LeaseRevoke(1)))
+    assert await restarted(leader, "log").remaining_s() == -1
+    assert c.encode(c.AskLeaseTime()) not in leader.store.log
+
+
+async def test_a_follower_asks_for_nothing_beside_a_member_that_could_not_read_the_question():
+    follower = Member(Store())
+    follower.version = CONDITIONS_VERSION
+    await follower.propose(grant := c.encode(c.LeaseGrant(1, TTL_S)))
+    await asyncio.sleep(0.5)
+    assert await follower.remaining_s() == TTL_S - 1
+    assert follower.store.log == [grant]
+    follower.task.cancel()
 
 
 async def test_a_follower_that_keeps_up_asks_for_nothing(leader):

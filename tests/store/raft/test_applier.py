@@ -34,6 +34,12 @@ def test_a_turn_applies_until_its_time_has_passed(entries, applied):
     assert (machine.done, machine.core.applied) == (b"abcd", len(entries) + 1)
 
 
+def test_only_an_entry_that_takes_long_counts_as_slow():
+    machine = Machine(b"a", b"", b"bc")
+    machine.applier.apply(99, until=9)
+    assert machine.applier.slow_count == 2
+
+
 def test_an_unfinished_entry_is_dropped_when_a_snapshot_ends_with_it():
     machine = Machine(b"abc", b"d")
     machine.applier.apply(99, until=0)

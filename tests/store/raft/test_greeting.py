@@ -191,6 +191,23 @@ def test_a_restored_member_begins_only_with_restored_ones(since, verdict):
     assert Own(members(1, 2), **RESTORED).verdict(since=since) is verdict
 
 
+def test_a_member_that_has_joined_at_the_index_of_a_restore_was_not_restored():
+    own = Own(members(1, 2, 3), joined=True, **RESTORED)
+    own.greeter.told(2, FORGOTTEN, STRANGE)
+    assert own.expelled
+
+
+def test_an_empty_member_does_not_tell_a_restored_one_that_it_has_lost_its_data():
+    assert Own(members(1, 2), founded=False).verdict(since=2) is KNOWN
+
+
+@pytest.mark.parametrize("joined", [False, True])
+@pytest.mark.parametrize("founded", [False, True])
+def test_a_removed_member_says_whether_it_had_finished_joining(joined, founded):
+    error = Own(members(1, 2), joined=joined, founded=founded).greeter.removed()
+    assert ("before it had joined" in str(error)) is (joined and not founded)
+
+
 def test_one_member_of_an_earlier_cluster_does_not_end_a_restored_one():
     own = Own(members(1, 2, 3), **RESTORED)
     own.greeter.met_other_cluster({"cluster_id": 8, "founded": True})

@@ -24,6 +24,21 @@ def opened(**state):
     return RaftLog(wal, WalState(b"", entries=entries, **state))
 
 
+@pytest.mark.parametrize(
+    ("entries", "term", "is_pristine"),
+    [
+        pytest.param([(b"", 1, 0)], 0, True, id="a first start"),
+        pytest.param([(b"", 2, 1)], 1, True, id="a restore"),
+        pytest.param([(b"", 2, 1)], 2, False, id="an election"),
+        pytest.param([(b"", 1, 1), (b"a", 2, 1)], 1, False, id="an entry"),
+        pytest.param([(b"", 3, 1)], 1, False, id="a later snapshot"),
+    ],
+)
+def test_a_log_is_pristine_until_it_holds_a_promise(entries, term, is_pristine):
+    wal = Wal.create(MemoryDisk(), Path("/wal"), b"", entries[-1], 1 << 20)
+    assert RaftLog(wal, WalState(b"", term=term, entries=entries)).is_pristine is is_pristine
+
+
 @pytest.mark.parametrize(("term", "kept"), [(1, (2, None)), (2, (2, 77)), (3, (3, 77))])
 def test_a_vote_holds_only_for_the_term_in_which_it_was_given(term, kept):
     log = opened(term=term, vote=77)

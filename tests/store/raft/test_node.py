@@ -239,6 +239,25 @@ async def test_a_first_member_says_whom_it_waits_for(directory, caplog):
     assert caplog.text.count("have met once") == 1
 
 
+async def test_a_first_member_says_who_knows_it_by_other_data(directory, caplog):
+    node = await directory.start("ABC")
+    node.transport.receiver.greeter.on_expelled = lambda _: None  # as if it doubted the verdict
+    node.transport.receiver.greeter.told(ident("B"), Verdict.FORGOTTEN)
+    await asyncio.sleep(member_chores.AWAITED_S + 1)
+    assert [record.pairs for record in caplog.records if "by other data" in record.msg] == [{"refusing": "B"}]
+
+
+async def test_a_member_without_a_leader_says_that_a_removal_is_unfinished(directory, caplog):
+    node = await directory.lead()
+    node.transport.connected.clear()
+    with pytest.raises(OutcomeUnknown):
+        await node.remove_member(ident("C"))
+    await node.stop()
+    await directory.start("ABC")
+    await asyncio.sleep(member_chores.AWAITED_S + 1)
+    assert "a removed member still counts for the majority" in caplog.text
+
+
 async def test_only_a_leader_hands_over_and_only_to_a_voter(directory):
     node = await directory.start()
     with pytest.raises(NotLeader):

@@ -8,7 +8,7 @@ import pytest
 from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.errors import Foreign, Forgotten, Incomplete, WrongMember
 from balsa_store.raft.membership import Change, Membership, Operation
-from balsa_store.raft.storage import identity
+from balsa_store.raft.storage import identity, ownership
 from balsa_store.raft.storage.directory import is_unused, open_storage
 from balsa_store.raft.storage.entry import pack_change
 from balsa_store.raft.storage.snapshot import SnapshotMeta
@@ -105,3 +105,10 @@ def test_the_spare_identity_tells_that_a_log_is_missing():
 def test_a_snapshot_that_lists_no_members_is_not_foreign():
     open_storage(CONFIG, disk := MemoryDisk()).snapshots.write(SnapshotMeta(2, 1, Membership({}))).finish()
     assert open_storage(CONFIG, disk).applied == 2
+
+
+def test_a_stopped_members_directory_tells_the_id_of_its_cluster(monkeypatch):
+    disk = MemoryDisk()
+    monkeypatch.setattr(ownership, "OsDisk", lambda: disk)
+    assert ownership.cluster_id(MEMBER) == 0
+    assert open_storage(CONFIG, disk).cluster_id == ownership.cluster_id(MEMBER) != 0

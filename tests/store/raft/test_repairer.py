@@ -9,15 +9,19 @@ from balsa_store.raft import offline
 from balsa_store.raft.errors import Corrupted
 from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Membership
-from balsa_store.raft.repair import answers, scrub
+from balsa_store.raft.repair import answers, salvage, scrub
 from balsa_store.raft.repair.repairer import Repairer
+from balsa_store.raft.storage import watermark
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.disk import OsDisk
+from balsa_store.raft.storage.record import pack_batch
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 from balsa_store.raft.storage.wal import Wal
 from tests.store.raft.memory_disk import MemoryDisk
 from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import ident
+from tests.store.raft.test_salvage import commit as commit_record
+from tests.store.raft.test_salvage import entry, vote
 
 SEGMENT = Path(f"/A/member/wal/{0:016x}.wal")
 DATA = {index: commands(b"<%d>" % index) for index in range(2, 9)}
@@ -343,6 +347,22 @@ def test_a_later_election_does_not_raise_the_term_that_proves_the_commit(later_t
     member.running.append(term=5, prevLogIdx=6, prevLogTerm=1)
     member.running.log.sync()
     member.disk.corrupt(SEGMENT, member.disk.read(SEGMENT).index(b"<6>"))
+    member.repairer = Repairer(member.config, member.disk)
+    assert member.attempt(*log_of(1, 1, 1, later_term, later_term)) is is_taken
+
+
+@pytest.mark.parametrize(("later_term", "is_taken"), [(2, False), (3, True)])
+def test_the_last_term_proves_a_commit_index_whose_batch_is_cut_short(later_term, is_taken):
+    member = Damaged()
+    data = bytearray(member.disk.read(SEGMENT))
+    data[data.index(b"<6>")] ^= 1
+    batch = salvage.read(member.disk, SEGMENT.parent).last_batch + 1
+    records = [vote(3), entry(7, 1), commit_record(6), lost := vote(4)]
+    for path in (SEGMENT, watermark.path_of(SEGMENT.parent)):
+        member.disk.remove(path)
+    member.disk.create(SEGMENT).write(
+        data + pack_batch(batch, records).removesuffix(pack_batch(batch, [lost]))
+    )
     member.repairer = Repairer(member.config, member.disk)
     assert member.attempt(*log_of(1, 1, 1, later_term, later_term)) is is_taken
 

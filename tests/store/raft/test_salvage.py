@@ -195,6 +195,15 @@ def test_the_term_at_the_commit_index_is_known_only_if_nothing_can_have_replaced
     assert (found.commit, found.commit_term) == expected
 
 
+def test_a_commit_index_is_as_late_as_the_term_at_the_end_of_its_batch():
+    batches = [OPENING, [entry(2, 1)], [commit(2), vote(3)], [vote(4)]]
+    assert read("... . .. .", batches=batches).committed_by == 3
+
+
+def test_a_mark_tells_the_term_of_a_commit_index_whose_batch_has_lost_its_end():
+    assert read("... .. ..x ...", "old 2").committed_by == 2
+
+
 def test_a_commit_index_that_had_to_be_synced_survives_the_damage_of_the_last_record():
     """The only member that stays of two would otherwise wait for the vote of the one that it has removed."""
     disk = MemoryDisk()

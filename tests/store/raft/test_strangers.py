@@ -183,6 +183,20 @@ async def test_a_certificate_speaks_for_one_member(caller, name, member_id, hear
     assert caller.member.heard == heard
 
 
+@pytest.mark.parametrize(
+    ("takes_part", "cluster_id", "is_advised"),
+    [(False, CLUSTER ^ 1, True), (True, CLUSTER ^ 1, False), (False, CLUSTER ^ 2**32, False)],
+    ids=["it waits, and has the same flags", "it has begun", "other flags"],
+)
+async def test_only_a_member_that_waits_for_a_restored_cluster_advises_to_restore_the_others(
+    caller, caplog, takes_part, cluster_id, is_advised
+):
+    caller.member.takes_part = takes_part
+    assert await caller.say("m1", caller.hello | {"cluster_id": cluster_id}) == ["closed"]
+    (why,) = (record.pairs["why"] for record in caplog.records if "closing" in record.msg)
+    assert ("every member is restored from the same file" in why) is is_advised
+
+
 async def test_a_new_connection_of_a_member_replaces_its_old_one(caller):
     for term in (1, 2):
         await caller.say("m1", caller.hello, KNOWN, stale(term))

@@ -7,11 +7,12 @@ from balsa_store.auth import messages as auth
 from balsa_store.data_version import CONDITIONS_VERSION, LATEST_VERSION
 from balsa_store.lease.table import Lease
 from balsa_store.mvcc import errors as kv_errors
+from balsa_store.mvcc import slices
 from balsa_store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from balsa_store.mvcc.snapshot import CHUNK_BYTES, Damaged
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import LeaseKeeper
-from balsa_store.state.machine import StoreMachine
+from balsa_store.state.machine import LeaseResult, StoreMachine
 from balsa_store.state.machine_snapshot import LEASES_PER_CHUNK, _lease_groups
 from balsa_store.watch.stream import Spec
 from tests.store.mvcc.test_requests import ops, txn
@@ -101,6 +102,26 @@ def test_a_checkpoint_outlives_a_snapshot_and_passes_over_leases_that_are_gone(m
     apply(machine, c.LeaseCheckpoint([(99, 5), (OWN, 7)]))
     (restored := new_machine()).restore(machine.snapshot().chunks())
     assert restored.leases.find(OWN).remaining_s == 7
+
+
+def test_the_lease_time_outlives_a_snapshot(machine):
+    apply(machine, c.EnableVersion(LATEST_VERSION), c.RecordLeaseTime(1, 1500, [(OWN, (0, 0), 7000)]))
+    (restored := new_machine()).restore(machine.snapshot().chunks())
+    leases = restored.leases
+    assert (leases.time_records, leases.recorded_remaining_s(leases.find(OWN))) == (1, 7)
+
+
+def test_only_the_first_record_of_the_lease_time_with_its_number_succeeds(machine):
+    record = c.RecordLeaseTime(1, 1500, [])
+    assert isinstance(apply(machine, c.EnableVersion(LATEST_VERSION), record), LeaseResult)
+    assert not isinstance(apply(machine, record), LeaseResult)
+
+
+def test_a_joint_expiry_passes_over_a_lease_that_has_got_too_many_keys_for_it(machine, monkeypatch):
+    apply(machine, c.EnableVersion(LATEST_VERSION), PutRequest(b"more", b"", FOREIGN))
+    monkeypatch.setattr(slices, "SLICE_KEYS", 1)
+    apply(machine, c.ExpireLeases([(id, machine.leases.stamp(id)) for id in (OWN, FOREIGN)]))
+    assert keys(machine) == [b"foreign", b"more"]
 
 
 def test_a_corrupt_store_changes_no_key_until_the_alarm_is_cleared(machine):

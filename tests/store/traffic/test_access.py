@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsa_base.transport import socket_owners
 from balsa_certs.ca import CertificateAuthority
 from balsa_certs.tls import client_context
 from balsa_store import own_client
@@ -13,7 +14,7 @@ from balsa_store.client.live_clients import CLIENTS_PATH
 from balsa_store.client.login import Login
 from balsa_store.client.record_reader import Cursor
 from balsa_store.client.request_record import REQUESTS_PATH
-from tests.store.members import Cluster
+from tests.store.members import Cluster, running_cluster
 from tests.store.traffic.clients import identify_as
 from tests.support.ports import free_port
 
@@ -93,6 +94,31 @@ async def test_a_pod_is_known_by_its_name_and_refused_even_with_the_owners_certi
             assert await answers(pod) == ["permission denied"] * 2
     put = (await record_reader.read(store.owner, Cursor())).requests[-1]
     assert (put.method, str(put.client)) == ("Put", "pod shop/web-1")
+
+
+@pytest.mark.parametrize(
+    ("flags", "name"),
+    [([], ("", 0)), (["--record-requests"], ("", 4711)), (["--nodes-dir={}"], ("shop/web-1", 0))],
+)
+async def test_a_member_looks_up_its_clients_only_for_a_record_or_for_pods(
+    tls, tmp_path, monkeypatch, flags, name
+):
+    def find(self, peer):
+        yield
+        return socket_owners.Process("jobsvc", 4711, 4700)
+
+    (notes := tmp_path / "nodes" / "node-1" / socket_owners.NOTES).mkdir(parents=True)
+    (notes / "7").symlink_to("shop/web-1")
+    monkeypatch.setattr(socket_owners.ProcessFinder, "find", find)
+    flags = [flag.format(tmp_path / "nodes") for flag in flags]
+    async with running_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as owner:
+        await owner.range(b"a")
+        async with cluster.client() as other:
+            with monkeypatch.context() as patch:
+                patch.setattr(socket_owners, "peer_socket", lambda *_: socket_owners.PeerSocket(7, 0))
+                await other.range(b"a")
+            clients = [state.client for state in (await record_reader.live(owner)).connections]
+    assert {(client.pod, client.pid) for client in clients} | {("", 0)} == {name, ("", 0)}
 
 
 async def test_a_stranger_cannot_pass_as_balsa(store):
