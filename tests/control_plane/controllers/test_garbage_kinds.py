@@ -226,6 +226,22 @@ async def test_the_dependent_of_an_owner_in_an_unserved_version_stays() -> None:
         assert loop.names(PODS) == ["p"]
 
 
+@pytest.mark.parametrize(
+    ("name", "kind", "left"), [("jobs", "Job", []), ("tasks", "Task", ["p"]), ("tasks/job", "Job", ["p"])]
+)
+async def test_a_version_that_discovery_has_not_shown_counts_only_if_it_has_the_owners_kind(
+    name: str, kind: str, left: list[str]
+) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.documents["/apis/batch/v2"] = {"resources": [{"name": name, "kind": kind}]}
+        owner = job() | {"apiVersion": "batch/v2"}
+        loop.add(PODS, builders.pod("p", namespace="default", uid="p", owner=owner))
+        with suppress(ConnectionFailed):
+            await loop.step("p")
+        assert loop.names(PODS) == left
+
+
 @pytest.mark.parametrize(("version", "left"), [("v1beta1", []), ("v1alpha1", ["p"])])
 async def test_a_deleted_definition_takes_the_dependents_that_name_one_of_its_last_versions(
     version: str, left: list[str]

@@ -128,6 +128,16 @@ async def test_its_deletion_waits_for_the_node_that_made_its_directory(holder: O
         assert (loop.writes == []) is stays
 
 
+async def test_its_deletion_waits_only_for_the_first_node_once_that_has_reported_the_data() -> None:
+    made = local_path.make_volume(asking(), SHARED, ALL[1]) | {"status": {"phase": "Released"}}
+    made["metadata"]["deletionTimestamp"] = "2000-01-01T00:00:00Z"
+    async with Stepper(LocalPathProvisioner) as loop:
+        loop.add(NODES, ALL[0], of_machine("node-2", held="pvc-uid-c"))
+        loop.add(PERSISTENT_VOLUMES, lost_volumes.with_data(made))
+        await loop.step("pvc-uid-c")
+        assert loop.writes == ["PUT persistentvolumes pvc-uid-c"]
+
+
 @pytest.mark.parametrize("lost", ["labels", "annotations"])
 def test_a_node_that_does_not_say_all_of_its_machine_gets_a_volume_of_its_own(lost: str) -> None:
     partial = of_machine("node-2")

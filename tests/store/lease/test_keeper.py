@@ -169,6 +169,7 @@ async def test_a_new_leader_records_many_leases_in_several_commands_at_once(memb
 
 
 async def test_the_leases_of_a_record_that_fails_are_recorded_by_the_next(member):
+    await member.engine.propose(c.encode(c.EnableVersion(LEASE_TIME.since)))
     await member.grant(1000)
     member.lead()
     member.engine.failure = OutcomeUnknown()

@@ -10,6 +10,7 @@ from balsa_store.errors import RequestError
 from balsa_store.raft.engine import RaftNode
 from balsa_store.raft.errors import Removed
 from balsa_store.raft.interface import Member, MembershipError, NotLeader, ReadTimeout
+from balsa_store.raft.network.discovery import who_is_there
 from balsa_store.service.membership import ClusterService
 from tests.store.raft.cluster import Cluster
 from tests.support.ports import free_port
@@ -242,3 +243,9 @@ async def test_a_joiner_reconnects_while_it_replays_an_earlier_member_with_the_l
         await cluster.stop("c")
     await cluster.start("c", data_dir=cluster.directory / "73")
     assert await cluster.converged() == [b"x"]
+
+
+async def test_a_lone_member_with_its_own_authority_answers_its_peers(cluster: Cluster) -> None:
+    cluster.urls = {"a": cluster.urls["a"]}
+    await cluster.start()
+    assert len((await who_is_there(cluster.urls["a"], cluster.config("a").client_tls)).members) == 1

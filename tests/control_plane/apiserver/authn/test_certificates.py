@@ -81,6 +81,16 @@ async def test_another_authority_names_no_user() -> None:
     assert await authenticator.authenticate(request()) is None
 
 
+async def test_an_authority_that_is_replaced_names_no_user_on_open_and_new_connections() -> None:
+    trusted, shown = authorities(CLUSTER), issued(CLUSTER, "ann")
+    authenticator, on_open_connection = X509Authenticator(trusted), request(certificate_der=shown)
+    assert await authenticator.authenticate(on_open_connection) is not None
+    trusted[:] = authorities(FRONT_PROXY)
+    for later in (on_open_connection, request(certificate_der=shown)):
+        with pytest.raises(Unauthenticated, match="unknown authority"):
+            await authenticator.authenticate(later)
+
+
 async def test_authorities_in_a_hierarchy() -> None:
     """The root is known, and the client sends what is between; or the authority between is known by itself."""
     root = issue("root", ca=True)

@@ -380,6 +380,18 @@ def test_corrected_rules_never_decrypt_with_another_aescbc_key_of_the_same_name(
     assert '"key1-masked" is the masked rule\'s "key1"' in masked_rules.refusal(rules)
 
 
+def test_corrected_rules_rename_no_other_key_and_repeat_no_provider() -> None:
+    def aescbc(**keys: bytes) -> dict:
+        return {
+            "aescbc": {"keys": [{"name": n, "secret": b64encode(key).decode()} for n, key in keys.items()]}
+        }
+
+    own, shared = aescbc(own=KEY[::-1]), aescbc(shared=KEY)
+    rules = configuration((["*.*"], [shared]), (["secrets"], [own, shared]))["resources"]
+    assert masked_rules.corrected(rules) == rules[::-1]
+    assert "still apply" not in masked_rules.refusal(rules)
+
+
 def test_the_refusal_names_a_rule_that_the_correction_drops() -> None:
     rules = configuration((["*.*"], [IDENTITY, BY_SERVICE]), (["secrets"], [aesgcm()]))["resources"]
     assert 'The providers of "*.*" still apply to "secrets"' in masked_rules.refusal(rules)
