@@ -100,6 +100,7 @@ class Home:
         self.lock = self.root / "lock"
         self.snapshots = self.root / "snapshots"
         self.network = self.root / "network"
+        self.finder_socket = self.network / "finder.sock"
         self.faults = self.root / "faults"
         self.owner = self.root / "owner"
         self.project = self.root / "project.json"

@@ -68,6 +68,8 @@ def test_up_upgrades_it_and_it_starts_again(released: Code, cluster: Cluster, ku
     check_workloads(kubectl, starts=1)
     assert _containers(kubectl) == containers
     assert kubectl("exec", "db-0", "--", "cat", "/data/starts") == "started\n"
+    cluster.balsa("store", "put", "named", "1")
+    assert "(pid " in cluster.balsa("history", "key/named")
 
     cluster.balsa("down", "--now")
     cluster.balsa("up")

@@ -173,6 +173,11 @@ def test_the_commands_that_describe_it(site, tmp_path):
     assert any((tmp_path / "export").rglob("apiserver-1.log"))
 
 
+def test_a_client_of_the_store_is_named(site):
+    site.balsa("store", "put", "named", "1")
+    assert re.search(r"\(pid \d+\) at store-", site.balsa("history", "key/named"))
+
+
 def test_the_dashboard_serves_its_page(site):
     command = [sys.executable, "-m", "balsa_cluster", "dashboard", "--no-open", "--http"]
     environment = os.environ | {"BALSA_HOME": str(site.home)}

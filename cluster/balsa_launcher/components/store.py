@@ -60,6 +60,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         *store_for_pods.member_flags(place),
         "--record-requests",
         f"--nodes-dir={home.nodes}",
+        f"--finder-socket={home.finder_socket}",
         "--rejoin",
         f"--join-cert-file={home.pki}/store-client.crt",
         f"--join-key-file={home.pki}/store-client.key",

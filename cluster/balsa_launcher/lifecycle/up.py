@@ -69,7 +69,7 @@ from balsa_launcher.state import (
     unfinished_restore,
 )
 from balsa_launcher.store_access import StoreAccess
-from balsa_launcher.supervisor import network, store_members
+from balsa_launcher.supervisor import finder, network, store_members
 from balsa_node.runtime import inherited
 
 START_TIMEOUT_S = 180.0  # a busy machine starts slowly; a hopeless start is detected at once
@@ -106,6 +106,8 @@ def up(
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
         _check_change(home, request)
+        if (stored := spec_file.load(home)) is not None and not stored.etcd_servers:
+            finder.ensure(home)  # An upgrade restarts the members, and their clients then connect again.
         try:
             upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         except StoreRefuses:

@@ -1,6 +1,7 @@
 """The supervisor: the background process that starts, restarts and stops every other process of a cluster.
 
 main           its set-up and teardown: the systemd `scope`, the cluster's `network`, the listening sockets
+finder         the process outside a rootless cluster's user namespace that names the store's clients
 joined         the supervisor of a machine that has joined a cluster
 loop           its event loop and periodic checks; `log_rotation` bounds the logs
 shutdown       its signals, and the orderly stop of all processes

@@ -21,6 +21,7 @@ from balsa_launcher.cluster_spec import ClusterSpec, IpFamily, NetworkMode
 from balsa_launcher.components import machine_agent
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
+from balsa_launcher.supervisor import finder
 from balsa_node import linux
 from balsa_node.dns.names import CLUSTER_DOMAIN, usual_address
 from balsa_node.network import addresses, fabric, ipv6, links
@@ -73,6 +74,8 @@ class ClusterNetwork:
 
     @classmethod
     def _create_netns(cls, home: Home, allowed: Capabilities, spec: ClusterSpec) -> ClusterNetwork:
+        if allowed.mode is Mode.USER_NAMESPACE and not spec.etcd_servers:
+            finder.start(home)
         fabric.enter(allowed)
         try:
             made = Fabric.create(home.network, f"{spec.gateway()}/{machines.FABRIC.prefixlen}")
@@ -144,6 +147,7 @@ class ClusterNetwork:
         if self.fabric is not None:
             self.fabric.destroy()
         _end_pods(self.home)
+        finder.end(self.home)
 
 
 def repair(home: Home, made: Fabric) -> bool:
@@ -195,8 +199,9 @@ def has_loopback_ranges(spec: ClusterSpec) -> bool:
 
 
 def clean_leftovers(home: Home) -> None:
-    """Destroy the network namespaces and kill the pods that a killed supervisor has left behind."""
+    """Destroy the network namespaces and kill the processes that a killed supervisor has left behind."""
     if home.network.exists():
+        finder.end(home)
         fabric.destroy(home.network)
     _end_pods(home)
 

@@ -234,6 +234,12 @@ def _record_flags(parser: Parser) -> None:
         metavar="DIR",
         help="directory with the root directories of this machine's nodes, by which pods are known by their names",
     )
+    parser.add_argument(
+        "--finder-socket",
+        default="",
+        metavar="PATH",
+        help="socket of the process that names the clients outside this member's user namespace, if there is one",
+    )
 
 
 def _tuning_flags(parser: Parser) -> None:

@@ -85,7 +85,8 @@ class Frontends:
         self._calls = calls
         self._traffic = traffic
         nodes = Path(args.nodes_dir) if args.nodes_dir else None
-        self._identifier = Identifier(nodes) if nodes or traffic.recorder else None
+        finder_socket = Path(args.finder_socket) if args.finder_socket else None
+        self._identifier = Identifier(nodes, finder_socket) if nodes or traffic.recorder else None
         self._guest_authorities = guest_authorities
         # Each server has its own limit on connections, so guests cannot lock others out.
         self.servers: list[Server] = []

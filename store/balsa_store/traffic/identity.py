@@ -6,14 +6,18 @@ The order matters, because a program such as etcdctl exits as soon as it has its
 from __future__ import annotations
 
 import asyncio
+import os
+import socket
 import time
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 from msgspec.structs import replace
 
-from balsa_base.transport import socket_owners
+from balsa_base.transport import outside_finder, socket_owners
+from balsa_base.transport.socket_owners import PeerSocket, Process
 from balsa_base.transport.tls_layer import common_name
 from balsa_store import own_client
 from balsa_store.client.request_record import Client
@@ -22,8 +26,11 @@ _SLICE_S = 0.002  # Other clients are served between two slices of a search.
 # Searches that outlast one slice may take this much time in each period. After that, they give up.
 _LONG_SEARCHES_S = 1.0
 _PERIOD_S = 20.0
+_ANSWER_TIMEOUT_S = 1.0
 
-Search = Generator[None, None, Client]
+# A search yields None after a small step of work, or a future for which it has to wait.
+Step = asyncio.Future[Any] | None
+Search = Generator[Step, None, Client]
 
 
 def from_handshake(transport: asyncio.BaseTransport, is_trusted: bool) -> Client:
@@ -37,12 +44,49 @@ def from_handshake(transport: asyncio.BaseTransport, is_trusted: bool) -> Client
     )
 
 
-class Identifier:
-    """Names the processes and pods behind connections. `nodes` holds the root directories of the nodes."""
+class _OutsideFinder:
+    """Asks `balsa-finder` for the owners of sockets. While an answer is overdue, it asks no more questions, so a
+    finder that is paused or slow delays only the first few connections."""
 
-    def __init__(self, nodes: Path | None = None) -> None:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._overdue: set[asyncio.Task[Process | None]] = set()
+
+    def find(self, peer: PeerSocket) -> Generator[Step, None, Process | None]:
+        if self._overdue or peer.uid != os.geteuid():
+            return None
+        if (connection := outside_finder.connect(self._path)) is None:
+            return None
+        with suppress(OSError):  # If the finder has just died, there is no answer either.
+            connection.send(outside_finder.QUESTION.pack(peer.inode))
+        question = asyncio.create_task(_read_answer(connection))
+        question.add_done_callback(lambda _: connection.close())
+        yield asyncio.create_task(self._await_answer(question))
+        return question.result() if question.done() and not question.cancelled() else None
+
+    async def _await_answer(self, question: asyncio.Task[Process | None]) -> None:
+        await asyncio.wait([question], timeout=_ANSWER_TIMEOUT_S)
+        if not question.done():
+            self._overdue.add(question)
+            question.add_done_callback(self._overdue.discard)
+
+
+async def _read_answer(connection: socket.socket) -> Process | None:
+    with suppress(OSError):  # The finder has died.
+        answer = await asyncio.get_running_loop().sock_recv(connection, outside_finder.MAX_ANSWER_BYTES)
+        return outside_finder.decode(answer)
+    return None
+
+
+class Identifier:
+    """Names the processes and pods behind connections. `nodes` holds the root directories of the nodes.
+    `finder_socket` leads to `balsa-finder`, which runs only if this member is in a user namespace."""
+
+    def __init__(self, nodes: Path | None = None, finder_socket: Path | None = None) -> None:
         self._nodes = nodes
-        self._finder = socket_owners.ProcessFinder()
+        self._finders: list[socket_owners.ProcessFinder | _OutsideFinder] = [socket_owners.ProcessFinder()]
+        if finder_socket is not None:
+            self._finders.append(_OutsideFinder(finder_socket))
         self._spent_s = 0.0
         self._period_began = 0.0
 
@@ -53,8 +97,11 @@ class Identifier:
             return client
         if self._nodes is not None and (pod := socket_owners.noted_pod(self._nodes, peer)):
             return replace(client, pod=pod, is_balsa=False)
-        process = yield from self._finder.find(peer)
-        return client if process is None else replace(client, **process._asdict())
+        # Balsa's own components share this member's user namespace. Other clients are usually outside it.
+        for finder in self._finders if client.is_balsa else reversed(self._finders):
+            if (process := (yield from finder.find(peer))) is not None:
+                return replace(client, **process._asdict())
+        return client
 
     def grant_slice(self) -> bool:
         """Tell whether a search may go on for another slice, and count that slice."""
@@ -98,7 +145,9 @@ class Arrival(asyncio.Protocol):
         slice_ends = time.monotonic() + _SLICE_S
         try:
             while time.monotonic() < slice_ends:
-                next(search)
+                if (awaited := next(search)) is not None:
+                    awaited.add_done_callback(lambda _: self._continue(identifier, search))
+                    return
         except StopIteration as end:
             self._hand_over(end.value)
             return
