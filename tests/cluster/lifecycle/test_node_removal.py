@@ -193,6 +193,15 @@ def test_files_that_nobody_has_given_up_are_kept(cluster, content, is_asked, kep
     )
 
 
+def test_the_files_of_an_earlier_node_with_the_same_name_are_not_replaced(cluster):
+    for place, text in (("node-removed/node-2", "earlier"), ("node-2", "later")):
+        (cluster.home.nodes / place / "host").mkdir(parents=True)
+        (cluster.home.nodes / place / "host/file").write_text(text)
+    cluster.remove()
+    kept = {file.parts[-3]: file.read_text() for file in cluster.home.nodes.glob("node-removed/*/host/file")}
+    assert kept == {"node-2": "earlier", "node-2.2": "later"}
+
+
 def test_a_folder_that_cannot_be_read_is_kept(cluster, monkeypatch):
     (cluster.home.nodes / "node-2/host").mkdir(parents=True)
     scandir = os.scandir

@@ -41,6 +41,11 @@ def test_only_the_loopback_port_of_a_member_has_to_be_served(check):
     check(spec, f"--listen-client-urls=https://127.0.0.1:{spec.ports['store-1/client']}")
 
 
+def test_the_health_check_cannot_be_moved_away_from_the_client_url(check):
+    with pytest.raises(ClusterError, match="checks a member's health at its client URL"):
+        check(spec_file.create(stores=1), "--listen-client-http-urls=http://127.0.0.1:1")
+
+
 def test_a_refusal_names_the_configuration_file_that_has_the_value(check, tmp_path):
     (path := tmp_path / "etcd.yaml").write_text("listen-client-urls: https://127.0.0.1:1\n")
     with pytest.raises(ClusterError) as refusal:

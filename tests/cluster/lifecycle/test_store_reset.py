@@ -16,6 +16,7 @@ from balsa_launcher.supervisor import store_members
 from balsa_store.backup import etcd_restore, new_members, recovery
 from balsa_store.cli import snapshot_command
 from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.errors import ShortLog
 from balsa_store.raft.interface import Member
 from balsa_store.raft.membership import Change, Membership, Operation
 from balsa_store.raft.storage import origin
@@ -46,6 +47,22 @@ class Stopped:
 
     def revisions(self, pattern="store-?"):
         return [recovery.load(each)[0].store.revision for each in sorted(self.home.stores.glob(pattern))]
+
+
+def stopped_with_logs(directory, stores, *logs):
+    """Return a store whose first members have synced and kept their logs up to these indexes."""
+    store = Stopped(directory)
+    store.spec = spec_file.create(stores=stores)
+    peers = {name: [url] for name, url in peer_urls(store.spec).items()}
+    for name, (synced, kept) in zip(peers, logs, strict=False):
+        log = open_storage(RaftConfig(name, store.home.stores / name, peers), OsDisk()).log
+        for index in range(2, synced + 1):
+            log.append((put(b"key-%d" % index), index, 1))
+            log.sync()
+        log.wal.close()
+        segment = next(store.home.stores.glob(f"{name}/member/wal/*.wal"))
+        segment.write_bytes(segment.read_bytes().partition(b"key-%d" % (kept + 1))[0])
+    return store
 
 
 @pytest.mark.parametrize(
@@ -107,8 +124,9 @@ def test_a_reset_needs_a_reason_and_data(tmp_path, revisions, why):
     assert store.revisions("*") == list(revisions)
 
 
-def test_a_store_that_has_never_been_up_needs_no_reset(tmp_path):
-    store = Stopped(tmp_path)
+@pytest.mark.parametrize("revisions", [(), (7,)])
+def test_a_store_that_has_never_been_up_needs_no_reset(tmp_path, revisions):
+    store = Stopped(tmp_path, *revisions)
     store.home.good_spec.unlink()
     with pytest.raises(ClusterError, match="has not lost its majority"):
         store.reset()
@@ -151,22 +169,22 @@ def test_a_log_without_its_end_is_a_reason_unless_another_member_has_that(tmp_pa
     ],
 )
 def test_a_reset_is_needed_if_no_whole_log_can_win_an_election(tmp_path, logs, is_needed):
-    store = Stopped(tmp_path)
-    store.spec = spec_file.create(stores=3)
-    peers = {name: [url] for name, url in peer_urls(store.spec).items()}
-    for name, (synced, kept) in zip(peers, logs, strict=True):
-        log = open_storage(RaftConfig(name, store.home.stores / name, peers), OsDisk()).log
-        for index in range(2, synced + 1):
-            log.append((put(b"key-%d" % index), index, 1))
-            log.sync()
-        log.wal.close()
-        segment = next(store.home.stores.glob(f"{name}/member/wal/*.wal"))
-        segment.write_bytes(segment.read_bytes().partition(b"key-%d" % (kept + 1))[0])
+    store = stopped_with_logs(tmp_path, 3, *logs)
     if is_needed:
         assert "the data of store-1 at revision 7" in store.reset()
     else:
         with pytest.raises(ClusterError, match="has not lost its majority"):
             store.reset()
+
+
+def test_a_reset_reports_no_lost_entries_that_another_member_has(tmp_path):
+    assert "has lost its last entries" not in stopped_with_logs(tmp_path, 5, (4, 3), (4, 4)).reset()
+
+
+def test_only_a_reset_accepts_a_log_without_its_end(tmp_path):
+    store = stopped_with_logs(tmp_path, 1, (4, 3))
+    with pytest.raises(ShortLog):
+        store_reset.newest_state(store.home, store.spec)
 
 
 def test_a_damaged_copy_is_not_passed_over(tmp_path):

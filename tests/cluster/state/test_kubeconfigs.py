@@ -187,6 +187,18 @@ def test_a_merge_gives_the_credentials_that_were_asked_for(shop, spec, name, nam
     assert not kubeconfigs.copy_of(path).exists(), "no comment was lost"
 
 
+@pytest.mark.parametrize(("mode", "expected"), [(0o640, 0o600), (0o400, 0o400)])
+@pytest.mark.parametrize("is_asked", [True, False], ids=["merge", "renewal"])
+def test_a_file_with_the_clusters_keys_is_closed_to_other_users(shop, is_asked, mode, expected) -> None:
+    kubeconfigs.merge(shop, PLAIN, path := Path(".kube/config"))
+    path.chmod(mode)
+    if is_asked:
+        kubeconfigs.merge(shop, PLAIN, path)
+    else:
+        kubeconfigs.refresh(shop, PLAIN)
+    assert path.stat().st_mode & 0o777 == expected
+
+
 def test_a_file_that_would_not_change_is_not_written(shop) -> None:
     def inodes() -> list[int]:
         kubeconfigs.merge(shop, PLAIN, path)

@@ -184,3 +184,9 @@ def test_the_copy_of_the_components_follows_their_file(tmp_path, monkeypatch):
     monkeypatch.setattr(spec_file, "_documents", lambda _: (first, {}))
     spec_file.write(home, spec)
     assert spec_file.load(home) is not None
+
+
+def test_a_state_directory_that_is_given_counts_and_not_the_current_one(home, tmp_path) -> None:
+    (other := Home(tmp_path / "other")).create()
+    spec_file.write(other, spec_file.create())
+    assert spec_file.existing(other)[0] == other

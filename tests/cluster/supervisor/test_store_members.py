@@ -242,3 +242,12 @@ def test_a_lost_directory_is_repaired_and_the_loss_of_most_is_said(tmp_path: Pat
         assert members(running.home).keys() == before.keys()
     finally:
         running.balsa("down", "--delete", check=False)
+
+
+def test_a_member_is_newly_restored_only_between_its_restore_and_its_first_start(tmp_path: Path) -> None:
+    (tmp_path / "member/spare").mkdir(parents=True)
+    answers = [store_members.is_newly_restored(tmp_path)]
+    for name in ("origin", "spare/metadata"):
+        (tmp_path / "member" / name).touch()
+        answers.append(store_members.is_newly_restored(tmp_path))
+    assert answers == [False, True, False]

@@ -513,3 +513,35 @@ def test_a_response_fits_into_a_grpc_message_unless_one_revision_does_not(monkey
     revisions = [[event.record.mod_revision for event in response.batch.events] for response in responses]
     assert revisions == [[2, 3], [4, 4], [5] * 5, [6, 7]]
     assert [response.revision for response in responses] == [3, 4, 5, 8]
+
+
+def test_a_response_is_filled_to_its_last_byte(monkeypatch) -> None:
+    monkeypatch.setattr(stream_module, "MAX_RESPONSE_BYTES", 2 * (stream_module.EVENT_OVERHEAD_BYTES + 2))
+    bench = Bench()
+    for _ in range(3):
+        bench.put(b"a")
+    bench.hub.create(bench.stream, Spec(b"a"), 2, False, 0, False)
+    bench.hub.sync(bench.stream)
+    batches = [response.batch for response in bench.drain() if response.batch]
+    assert [len(batch.events) for batch in batches] == [2, 1]
+    assert batches[0].size_bytes == stream_module.MAX_RESPONSE_BYTES
+
+
+def test_the_watchers_of_one_long_revision_share_its_batch(bench: Bench, monkeypatch) -> None:
+    """A batch is encoded once for all its watchers."""
+    monkeypatch.setattr(stream_module, "MAX_RESPONSE_BYTES", 1)
+    for _ in range(2):
+        bench.hub.create(bench.stream, Spec(b"a", b"z"), 0, False)
+    bench.put(b"a", b"b")
+    first, second = (response.batch for response in bench.drain() if response.batch)
+    assert first is second
+
+
+def test_a_stream_of_the_members_own_takes_no_place_from_the_clients(bench: Bench) -> None:
+    bench.hub.open_stream(lambda: None, is_counted=False)
+    assert bench.hub.streams == 1
+
+
+def test_a_pause_wakes_no_stream_whose_watchers_are_confirmed(bench: Bench) -> None:
+    bench.hub.pause_unconfirmed()
+    assert bench.woken == 0

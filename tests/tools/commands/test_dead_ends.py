@@ -199,6 +199,12 @@ def test_a_reset_ends_no_member_whose_data_it_has_not_saved(store, monkeypatch):
     assert set(store.processes.running) == running
 
 
+def test_a_reset_of_a_running_store_without_a_leader_advises_to_stop_it_first(store):
+    assert "`balsa down` first" not in store.balsa("up --cluster-reset")
+    store.leader = ""
+    assert "`balsa down` first" in store.balsa("up --cluster-reset")
+
+
 def test_a_reset_needs_an_answer_only_from_members_that_run_without_their_files(store, monkeypatch):
     store.session("pause store-1", "kill store-2 --for 5m")
     for name in ("store-2", "store-3"):
@@ -212,13 +218,15 @@ def test_a_reset_makes_no_cluster(sim):
     assert sim.spec is None
 
 
-def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch):
+@pytest.mark.parametrize("previous", [None, "store-2.previous.rescued"])
+def test_down_saves_the_members_that_run_without_their_files(store, monkeypatch, previous):
     saved = []
     shutil.rmtree(store.home.stores / "store-2")
     monkeypatch.setattr(
-        "balsa_store.backup.snapshot_file.save", lambda path, *_, **__: saved.append(str(path))
+        "balsa_store.backup.snapshot_file.save", lambda path, *_, **__: saved.append(str(path)) or previous
     )
     output = store.balsa("down")
+    assert (f"is now {previous}" in output) is bool(previous)
     assert "stopped the cluster" in output
     assert "is saved in HOME/store/store-2.rescued" in output
     assert saved == [str(store.home.stores / "store-2.rescued")]
