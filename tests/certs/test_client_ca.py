@@ -1,15 +1,18 @@
 """A file of client CAs that is replaced while it is in use."""
 
 import asyncio
+import ctypes
 import ssl
 
 import pytest
 from cryptography import x509
 
-from balsa_certs import client_ca
+from balsa_certs import client_ca, openssl
 from balsa_certs.ca import CertificateAuthority
 from balsa_certs.client_ca import ClientCaFile
+from balsa_certs.client_certificates import request_client_certificates
 from balsa_certs.errors import Unreadable
+from tests.certs.hierarchy import needs_openssl
 
 
 def test_only_a_usable_file_replaces_the_authorities(tmp_path):
@@ -57,6 +60,29 @@ async def test_a_server_asks_for_the_new_authorities_and_hears_of_each_change_on
     following.cancel()
     assert changes == [True]
     assert sorted(each["subject"][0][0][1] for each in context.get_ca_certs()) == ["proxies", "users"]
+
+
+async def test_unchanged_files_leave_the_servers_context_alone(tmp_path, monkeypatch):
+    monkeypatch.setattr(client_ca, "CHECK_INTERVAL_S", 0)
+    (path := tmp_path / "ca.crt").write_bytes(CertificateAuthority.create("users").cert_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    following = asyncio.create_task(client_ca.follow([ClientCaFile(path)], context))
+    for _ in range(5):
+        await asyncio.sleep(0)
+    following.cancel()
+    assert context.get_ca_certs() == []
+
+
+@needs_openssl
+def test_a_server_keeps_naming_its_authorities_to_clients_while_a_file_is_missing(tmp_path):
+    (path := tmp_path / "ca.crt").write_bytes(CertificateAuthority.create("users").cert_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    library, address = openssl.of(context)
+    list_of = ctypes.CFUNCTYPE(ctypes.c_void_p, ctypes.c_void_p)(("SSL_CTX_get_client_CA_list", library))
+    length_of = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p)(("OPENSSL_sk_num", library))
+    for file in (path, tmp_path / "missing"):
+        assert request_client_certificates(context, [file])
+        assert length_of(list_of(address)) == 1
 
 
 async def test_a_server_asks_for_a_new_authority_once_a_missing_file_is_back(tmp_path, monkeypatch):

@@ -136,3 +136,9 @@ def test_an_empty_list_takes_the_style_of_the_file_and_another_keeps_its_own() -
     merged = merge("clusters: []\nusers: [{name: me}]\n", "a", CONFIG, make_current=True)
     assert merged.startswith("clusters:\n- name: a\n")
     assert "\nusers: [{name: me}, " in merged
+
+
+def test_an_empty_last_document_is_passed_over_and_any_other_is_not_dropped() -> None:
+    assert current_context(f"{OTHERS}---\n") == "prod"
+    with pytest.raises(Unreadable, match="several YAML documents"):
+        remove(f"{OTHERS}---\n{OTHERS}", "prod")

@@ -17,6 +17,15 @@ def mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
+@pytest.mark.parametrize(("is_mount", "expected"), [(False, 0o777), (True, 0o1777)])
+def test_a_volume_in_memory_is_sticky_as_a_kubelets_is(
+    tmp_path: Path, monkeypatch, is_mount, expected
+) -> None:
+    monkeypatch.setattr(Path, "is_mount", lambda _: is_mount)
+    write(tmp_path / "volume", {})
+    assert mode(tmp_path / "volume") == expected
+
+
 def test_a_new_mode_is_a_change(tmp_path: Path) -> None:
     assert [write(tmp_path, {"key": File(b"1", each)}) for each in (0o644, 0o644, 0o400)] == [
         True,

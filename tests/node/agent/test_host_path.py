@@ -86,6 +86,30 @@ async def test_a_file_is_made_only_in_a_directory_that_exists(cluster: Cluster, 
         await cluster.mount({"hostPath": {"path": str(tmp_path / "none/file"), "type": "FileOrCreate"}})
 
 
+async def test_a_file_in_a_mount_gets_no_directory_that_only_the_mounts_target_has(
+    cluster: Cluster, places: Places, tmp_path: Path
+) -> None:
+    for name in ("source", "target/inner"):
+        (tmp_path / name).mkdir(parents=True)
+    mounted = host_mounts.parse(f"source:{tmp_path}/target", tmp_path)
+    cluster.manager = VolumeManager(places.root, replace(cluster.manager._services, host_mounts=mounted))
+    with pytest.raises(VolumeError, match="No such file"):
+        await cluster.mount({"hostPath": {"path": f"{tmp_path}/target/inner/file", "type": "FileOrCreate"}})
+    assert not list((tmp_path / "source").iterdir())
+
+
+@pytest.mark.parametrize(("name", "is_advised"), [("unshared", True), ("shared", False), ("none", False)])
+async def test_a_failed_check_advises_a_mount_only_for_a_path_that_the_machine_does_not_share(
+    cluster: Cluster, tmp_path: Path, name: str, is_advised: bool
+) -> None:
+    for existing in ("unshared", "shared"):
+        (tmp_path / existing).mkdir()
+    share(cluster, tmp_path / "shared")
+    with pytest.raises(VolumeError, match="is not a file") as error:
+        await cluster.mount({"hostPath": {"path": str(tmp_path / name), "type": "File"}})
+    assert ("--mounts" in str(error.value)) is is_advised
+
+
 @pytest.mark.parametrize("kind", ["File", "Directory", "Socket"])
 async def test_a_type_that_only_checks_makes_nothing(
     cluster: Cluster, places: Places, tmp_path: Path, kind: str
@@ -146,6 +170,7 @@ def test_var_log_shows_only_the_shared_logs_of_the_machine_and_follows_no_link(
     (own := places.in_host(logs)).mkdir(parents=True)
     (own / "messages").symlink_to(tmp_path / "of-the-machine")
     shared = ",".join(f"{logs}/{each}:{logs}/{each}:ro" for each in ("journal", "syslog", "messages"))
+    shared += f",{tmp_path}/elsewhere:/elsewhere"
     inner = NodePaths(places, mounted=host_mounts.parse(shared, logs)).find(str(logs)).inner
     assert inner.keys() == {"journal", "syslog", "messages", "pods", "containers"}
     assert inner["syslog"].read_only
@@ -277,6 +302,31 @@ async def test_the_system_stays_read_only_in_the_root_directory_of_a_node_withou
     assert (await mounts(cluster, {"hostPath": {"path": "/"}}, subPath="etc"))["/v"].read_only
     with pytest.raises(VolumeError, match="read-only mount"):
         await mounts(cluster, {"hostPath": {"path": "/"}}, subPath="etc/of-no-machine")
+
+
+def test_the_root_directory_of_a_node_without_a_root_has_the_systems_links_and_nothing_that_it_lacks(
+    places: Places, tmp_path: Path, monkeypatch
+) -> None:
+    (tmp_path / "usr").mkdir()
+    (tmp_path / "bin").symlink_to("usr")
+    monkeypatch.setattr(node_paths, "SYSTEM", [str(tmp_path / name) for name in ("usr", "bin", "lib32")])
+    assert NodePaths(places, has_root=False).find("/").inner.keys() == {"usr"}
+    assert places.in_host(tmp_path / "bin").readlink() == Path("usr")
+
+
+def test_a_device_that_the_machine_lacks_is_made_in_the_node(places: Places) -> None:
+    assert NodePaths(places).find("/dev/of-no-machine").path == places.host / "dev/of-no-machine"
+
+
+@as_root
+@pytest.mark.parametrize("is_a_users", [False, True])
+def test_a_users_folder_among_the_systems_is_not_shown(
+    places: Places, tmp_path: Path, monkeypatch, is_a_users: bool
+) -> None:
+    (folder := tmp_path / "opt/folder").mkdir(parents=True)
+    os.chown(folder, 1234 if is_a_users else 0, -1)
+    monkeypatch.setattr(system_paths, "SYSTEM", (str(folder.parent),))
+    assert NodePaths(places).find(str(folder)).of_node is is_a_users
 
 
 @as_root

@@ -75,6 +75,25 @@ async def test_the_first_node_keeps_and_deletes_what_another_has_made(tmp_path: 
     assert (first.held, place.exists()) == ("", False)
 
 
+@pytest.mark.parametrize(
+    ("lies_with", "is_of_the_machine", "shares"),
+    [("node-1", True, True), ("node-2", False, True), ("node-2", True, False)],
+    ids=["a shared volume", "its own volume", "a node that no longer shares"],
+)
+async def test_a_node_deletes_a_released_volume_that_it_answers_for(
+    tmp_path: Path, volume: Object, lies_with: str, is_of_the_machine: bool, shares: bool
+) -> None:
+    if not is_of_the_machine:
+        volume = make_volume(asking("ReadWriteOnce"), SHARED | {"parameters": {}}, of_machine("node-2"))
+    (place := tmp_path / lies_with / "local-volumes" / NAME).mkdir(parents=True)
+    volume["spec"]["hostPath"]["path"] = str(place)
+    volume["metadata"]["deletionTimestamp"], volume["status"] = "now", {"phase": "Released"}
+    node = Node(tmp_path, "node-2", volume, shares)
+    node.held = NAME
+    await node.local.look()
+    assert (node.held, place.exists()) == ("", False)
+
+
 @pytest.mark.parametrize("is_marked", [True, False])
 async def test_a_lost_directory_is_not_made_again(tmp_path: Path, volume: Object, is_marked: bool) -> None:
     second = Node(tmp_path, "node-2", volume)

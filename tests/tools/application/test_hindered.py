@@ -79,6 +79,16 @@ def test_a_job_keeps_its_pod_whose_old_failure_counts_only_if_it_lasts():
     assert looks(*seen, workload=JOB, apart_s=300) == ([False, False, True], [])
 
 
+def test_the_ended_pod_of_any_other_workload_is_tried_again():
+    failed = pod({"state": ENDED})
+    failed["status"]["phase"] = "Failed"
+    assert looks([failed])[1] == [{"preconditions": {"uid": "u"}}]
+
+
+def test_an_object_without_pods_is_not_taken_for_the_workload_of_its_name():
+    assert looks(*[[pod(UNTRUSTED)]] * 3, workload={**WEB, "kind": "Service"}) == ([False] * 3, [])
+
+
 def test_quick_polls_count_as_one():
     assert looks([], *[[pod(UNTRUSTED)]] * 4, apart_s=0.25)[0] == [False] * 5
 

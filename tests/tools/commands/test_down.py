@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,10 +12,11 @@ from balsa_control_plane.api.machines import Server
 from balsa_launcher import stop
 from balsa_launcher.cluster_spec import Identity
 from balsa_launcher.home import Home
+from balsa_launcher.lifecycle import store_reset
 from balsa_launcher.machines import autostart, servers
 from balsa_launcher.state import intents, kubeconfigs, roster, spec_file
 from balsa_launcher.state.roster import Roster
-from balsa_launcher.supervisor import network
+from balsa_launcher.supervisor import network, store_members
 from tests.cluster.test_names import balsa, made, user
 
 __all__ = ["user"]  # the fixture
@@ -53,6 +55,23 @@ def test_only_delete_deletes(home, unit, capsys):
     assert (home.spec.exists(), unit.exists()) == (True, True)
     assert balsa(capsys, "down --delete --force").endswith(f"\ndeleted the cluster in {home.root}\n")
     assert (home.root.exists(), unit.exists()) == (False, False)
+
+
+@pytest.mark.parametrize(
+    "why_not",
+    ["", "it is deleted", "it does not run", "it was never up", "it is on etcd", "no data is missing"],
+)
+def test_members_without_files_are_saved_before_they_stop(home, capsys, monkeypatch, why_not):
+    monkeypatch.setattr(Home, "is_running", lambda _: why_not != "it does not run")
+    monkeypatch.setattr(store_members, "has_data", lambda _: why_not == "no data is missing")
+    monkeypatch.setattr(store_reset, "rescue", rescue := Mock())
+    monkeypatch.setattr(stop, "stop", lambda *_: monkeypatch.setattr(Home, "is_running", lambda _: False))
+    if why_not != "it was never up":
+        home.good_spec.touch()
+    if why_not == "it is on etcd":
+        spec_file.write(home, replace(spec_file.load(home), etcd_servers="http://127.0.0.1:1"))
+    assert not balsa(capsys, "down --delete" if why_not == "it is deleted" else "down").startswith("1:")
+    assert rescue.called is not bool(why_not)
 
 
 def test_a_cluster_further_up_is_stopped_but_not_deleted(user, home, capsys, monkeypatch):

@@ -317,3 +317,9 @@ def test_a_backup_from_a_pipe_keeps_the_name_that_was_typed(backup):
     with subprocess.Popen(["cat", backup({})], stdout=subprocess.PIPE) as cat:
         typed = Path(f"/dev/fd/{cat.stdout.fileno()}")
         assert backup_file.read(typed).path == typed
+
+
+def test_a_backup_is_known_by_its_whole_path(backup, tmp_path, monkeypatch):
+    path = backup({})
+    monkeypatch.chdir(tmp_path)
+    assert backup_file.read(Path(path.name)).path == path

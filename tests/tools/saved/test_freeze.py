@@ -70,8 +70,14 @@ def test_all_but_the_control_plane_stand_still_while_volumes_are_copied(tmp_path
 
 @pytest.mark.parametrize(
     ("state", "wchan", "runs"),
-    [("T", "", False), ("D", "kernel_clone", False), ("D", "io_schedule", True), ("R", "kernel_clone", True)],
-    ids=["stopped", "waits for its stopped child", "writes to a disk", "forks"],
+    [
+        ("T", "", False),
+        ("D", "kernel_clone", False),
+        ("D", "io_schedule", True),
+        ("R", "kernel_clone", True),
+        (None, "", False),
+    ],
+    ids=["stopped", "waits for its stopped child", "writes to a disk", "forks", "has just ended"],
 )
 def test_which_threads_can_still_write(tmp_path, monkeypatch, state, wchan, runs):
     (task := tmp_path / "7").mkdir()

@@ -212,7 +212,7 @@ def test_images_that_are_missing_or_not_whole_and_flags_are_named(running, tmp_p
 
 
 def test_the_ways_into_the_cluster_that_a_copy_lacks_are_named(running):
-    running.spec = replace(running.spec, store_ports=(2379,), plain_http="on")
+    running.spec = replace(running.spec, store_ports=(2379,), plain_http="on", store_for_pods="on")
     assert running.save()[0].left_out == ["the flags --port, --plain-http; pass them again to the copy"]
 
 
