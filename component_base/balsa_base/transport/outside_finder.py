@@ -16,6 +16,7 @@ import os
 import socket
 import struct
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
@@ -29,6 +30,10 @@ MAX_ANSWER_BYTES = 1024
 _ANSWER_HEAD = struct.Struct("=II")
 _BACKLOG = 4096
 _QUESTION_TIMEOUT_S = 0.25  # A member may be paused between its connect and its question.
+# Searches that find nobody may use this much CPU time in each period. After that, every search is kept short.
+_FAILED_SEARCHES_S = 1.0
+_PERIOD_S = 20.0
+_SHORT_SEARCH_S = 0.02
 
 
 def listen(path: Path) -> socket.socket:
@@ -67,7 +72,7 @@ def main(listener_descriptor: str, lock_path: str) -> None:
     listener = socket.socket(fileno=int(listener_descriptor))
     lock = os.open(lock_path, os.O_RDONLY)
     threading.Thread(target=_exit_when_released, args=(lock,), daemon=True).start()
-    finder = ProcessFinder()
+    finder = _BoundedFinder()
     while True:
         connection, _ = listener.accept()
         with connection, suppress(OSError, struct.error):
@@ -82,14 +87,33 @@ def _exit_when_released(lock: int) -> NoReturn:
         os._exit(0)
 
 
-def _answer(connection: socket.socket, finder: ProcessFinder) -> None:
+def _answer(connection: socket.socket, finder: _BoundedFinder) -> None:
     connection.settimeout(_QUESTION_TIMEOUT_S)
     (inode,) = QUESTION.unpack(connection.recv(QUESTION.size + 1))
-    search = finder.find(PeerSocket(inode, os.geteuid()))
-    try:
-        while True:
-            next(search)
-    except StopIteration as end:
-        process: Process | None = end.value
-    if process is not None:
+    if (process := finder.find(inode)) is not None:
         connection.send(_ANSWER_HEAD.pack(process.pid, process.session) + process.program.encode())
+
+
+class _BoundedFinder:
+    """Limits the searches that find nobody. Each reads all of the user's descriptors while others wait."""
+
+    def __init__(self) -> None:
+        self._finder = ProcessFinder()
+        self._wasted_s = 0.0
+        self._period_began = 0.0
+
+    def find(self, inode: int) -> Process | None:
+        if (now := time.monotonic()) - self._period_began > _PERIOD_S:
+            self._period_began = now
+            self._wasted_s = 0.0
+        began = time.thread_time()
+        search = self._finder.find(PeerSocket(inode, os.geteuid()))
+        process: Process | None = None
+        try:
+            while self._wasted_s < _FAILED_SEARCHES_S or time.thread_time() - began < _SHORT_SEARCH_S:
+                next(search)
+        except StopIteration as end:
+            process = end.value
+        if process is None:
+            self._wasted_s += time.thread_time() - began
+        return process

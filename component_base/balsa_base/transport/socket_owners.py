@@ -148,8 +148,12 @@ def _open_files(pid: int) -> Iterator[str]:
     except OSError:
         return
     for descriptor in reversed(descriptors):
-        with suppress(OSError):
+        try:
             yield os.readlink(f"/proc/{pid}/fd/{descriptor}")  # noqa: PTH115  # The text is no path.
+        except PermissionError:  # From a user namespace, the kernel lists them all, and then refuses each.
+            return
+        except OSError:  # It has been closed.
+            continue
 
 
 def _program(pid: int) -> str:
