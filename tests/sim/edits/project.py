@@ -131,7 +131,7 @@ def _objects(app: App) -> Iterator[dict]:
 
 
 def _pod(app: App, name: str, settings: str) -> dict:
-    container = {"name": "main", "image": "busybox", "command": ["sleep", "1d"]}
+    container = {"name": "main", "image": "balsa.internal/host", "command": ["sleep", "1d"]}
     container["envFrom"] = [{"configMapRef": {"name": "misspelt" if app.typo == "reference" else settings}}]
     if secret := "RELEASE-password" if app.home == CHART else app.token:
         container["envFrom"].append({"secretRef": {"name": secret}})
