@@ -20,7 +20,7 @@ from balsa_store.mvcc.store import MvccStore
 from balsa_store.raft.core.applier import Applier
 from balsa_store.raft.core.replica import Replica
 from balsa_store.raft.storage.entry import unpack_commands
-from balsa_store.service.service import StoreService
+from balsa_store.service.proposer import Proposer
 from balsa_store.state.machine import StoreMachine
 from balsa_store.watch.hub import BROADCAST_ID, WatchHub
 from balsa_store.watch.stream import WatchResponse
@@ -53,7 +53,7 @@ def _defect(name, where, attribute, members=3):
     return register
 
 
-@_defect("stale-read", StoreService, "linearize")
+@_defect("stale-read", Proposer, "linearize")
 def _stale_read(right):
     """A member without a leader answers reads from its own data."""
 

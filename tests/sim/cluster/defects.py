@@ -64,8 +64,8 @@ OF_CLUSTER = {
     ),
     "clean-up-outlives-its-definition": Defect(
         crd_controller.Controller._delete_all,
-        " and _is_due(self._current(parent.name), resource.definition_uid)",
-        "",
+        "and _is_due(",
+        "and (lambda *_: True)(",
         Defect(crd_controller._while_due, "not _is_due(current, uid)", "False"),
     ),
     "terminating-ends-watches": Defect(
@@ -85,7 +85,7 @@ OF_CLUSTER = {
     "owner-does-not-wait": Defect(
         GarbageCollector._finish_foreground, "not self.graph.is_blocked(node)", "True"
     ),
-    "failed-init-is-passed": Defect(pod_state._init, " and status.exit_code == 0", ""),
+    "failed-init-is-passed": Defect(pod_state.has_initialized, " and status.exit_code == 0", ""),
     # Leader election.
     "old-leader-writes": Defect(FencedTransport.request, "not self._may_write()", "False"),
     "lease-is-taken-early": Defect(
@@ -100,7 +100,7 @@ OF_CLUSTER = {
     "quota-is-not-charged": Defect(ResourceQuota._charge_with_retries, "request.dry_run", "True"),
     "eviction-is-not-counted": Defect(eviction._spend, "change, dry_run)", "change, True)"),
     "collector-trusts-its-cache": Defect(
-        GarbageCollector._owner_state,
+        GarbageCollector._look_up_owner,
         "if owner is None",
         "if True",
         Defect(GarbageCollector._verify_virtual, "await self._live(node.identity) is not None", "False"),
@@ -135,10 +135,15 @@ def plant(name: str) -> None:
 
 
 def _change_source(defect: Defect) -> None:
-    function, right, wrong, also = defect
-    source, made = textwrap.dedent(inspect.getsource(function)), {}
-    assert right in source, f"{function.__qualname__} has changed, so its defect has to be planted anew"
-    exec(f"from __future__ import annotations\n{source.replace(right, wrong, 1)}", function.__globals__, made)
+    function, made = defect.function, {}
+    exec(f"from __future__ import annotations\n{defective_source(defect)}", function.__globals__, made)
     function.__code__ = made[function.__name__].__code__
-    if also is not None:
-        _change_source(also)
+    if defect.also is not None:
+        _change_source(defect.also)
+
+
+def defective_source(defect: Defect) -> str:
+    function, right, wrong, _ = defect
+    source = textwrap.dedent(inspect.getsource(function))
+    assert right in source, f"{function.__qualname__} has changed, so its defect has to be planted anew"
+    return source.replace(right, wrong, 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import shlex
 import subprocess
@@ -9,6 +10,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
+from tests.chaos import defects as of_store
+from tests.sim.cluster import defects
 
 _ROOT = Path(__file__).parents[3]
 
@@ -40,6 +44,25 @@ def test_a_failing_seed_is_shrunk_and_its_command_replays_it():
     status, trace = _simulate(*shlex.split(re.search(r'replay: make sim-cluster ARGS="(.+)"', output)[1]))
     assert status == 1
     assert violation in trace
+
+
+@pytest.mark.parametrize("name", defects.OF_CLUSTER)
+def test_a_defect_of_the_cluster_still_fits_its_function(name):
+    defect = defects.OF_CLUSTER[name]
+    while defect is not None:
+        (definition,) = ast.parse(defects.defective_source(defect)).body
+        assert definition.name == defect.function.__name__
+        defect = defect.also
+
+
+@pytest.mark.parametrize("name", defects.OF_STORE)
+def test_a_defect_of_the_store_still_fits_its_class(name):
+    def patched():
+        return [vars(where)[attribute] for where, attribute, _ in defects.OF_STORE[name].patches]
+
+    right = patched()
+    with of_store.plant(name):
+        assert not set(patched()) & set(right)
 
 
 @pytest.mark.long
