@@ -62,7 +62,7 @@ FOUND_BY = {
     "client-switched-on-beside-an-old-member": 12,
     "client-lost-attempt-not-fenced-off": 12,
     "client-history-not-searched": 17,
-    "client-stays-with-a-silent-member": 1166,
+    "client-stays-with-a-silent-member": 920,
 }
 WITHOUT_A_SEED = {
     "B3-acknowledgement-without-term",
