@@ -80,6 +80,12 @@ async def log_in(server: Server, browser: Browser) -> dict[str, str]:
     return {**origin(browser), KEY_HEADER: (await answer.json())["key"]}
 
 
+async def test_the_link_for_the_browser_admits_the_same_user(server: Server, browser: Browser) -> None:
+    code = server.sessions.new_code(is_personal=True)
+    answer = await browser.post("/login", json={"code": code}, headers=origin(browser))
+    assert answer.status == 200
+
+
 async def test_the_page_itself_is_open_and_may_load_nothing_foreign(browser: Browser) -> None:
     answer = await browser.get("/")
     assert '<script type="module"' in await answer.text()

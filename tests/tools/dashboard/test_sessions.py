@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import socket
-from pathlib import Path
 
 import pytest
 
@@ -89,13 +89,35 @@ def test_the_page_may_open_a_websocket_only_to_this_machine(host: str, more: str
     assert f"; connect-src 'self'{more}; " in guard.headers("https", host)["Content-Security-Policy"]
 
 
-def test_whose_connection_it_is(tmp_path: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
-        connection, (address, port) = server.accept()
-        connection.close()
-        assert peers.is_own(address, port)
-        other = tmp_path / "tcp"
-        table = peers.TCP.read_text().replace(f" {os.geteuid():5d} ", f" {os.geteuid() + 1:5d} ")
-        other.write_text(table)
-        assert not peers.is_own(address, port, other)
-        assert not peers.is_own("127.0.0.9", port)
+def _transport(own, peer):
+    return asyncio.BaseTransport({"sockname": own, "peername": peer})
+
+
+def test_whose_connection_it_is(monkeypatch) -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as client,
+    ):
+        transport = _transport(server.getsockname(), client.getsockname())
+        assert peers.is_own(transport)
+        other_user = os.geteuid() + 1
+        monkeypatch.setattr(os, "geteuid", lambda: other_user)
+        assert not peers.is_own(transport)
+
+
+def test_an_own_connection_to_another_server_does_not_vouch_for_its_port() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as dashboard,
+        socket.create_server(("127.0.0.1", 0)) as other,
+        socket.create_connection(other.getsockname()) as client,
+    ):
+        assert not peers.is_own(_transport(dashboard.getsockname(), client.getsockname()))
+
+
+def test_a_closed_connection_belongs_to_nobody() -> None:
+    """The kernel reports UID 0 for what remains of it."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        with socket.create_connection(server.getsockname()) as client:
+            transport = _transport(server.getsockname(), client.getsockname())
+        assert not peers.is_own(transport)
+    assert not peers.is_own(None)

@@ -2,25 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
-import socket
-import sys
-from pathlib import Path
 
-TCP = Path("/proc/net/tcp")
-LOCAL, USER = 1, 7  # columns of /proc/net/tcp
+from balsa_base.transport import socket_owners
 
 
-def is_own(address: str, port: int, table: Path = TCP) -> bool:
-    """Tell whether the socket with this address belongs to the user of this process."""
-    return _find_socket_owner(address, port, table) == os.geteuid()
-
-
-def _find_socket_owner(address: str, port: int, table: Path) -> int | None:
-    number = int.from_bytes(socket.inet_aton(address), sys.byteorder)
-    wanted = f"{number:08X}:{port:04X}"
-    for line in table.read_text().splitlines()[1:]:
-        fields = line.split()
-        if fields[LOCAL] == wanted:
-            return int(fields[USER])
-    return None
+def is_own(transport: asyncio.BaseTransport | None) -> bool:
+    """Tell whether the peer is a socket of this user. Connections of several users can share the peer's port."""
+    if transport is None:  # The peer has gone.
+        return False
+    peer = socket_owners.peer_socket(
+        transport.get_extra_info("sockname"), transport.get_extra_info("peername")
+    )
+    return peer is not None and peer.uid == os.geteuid()

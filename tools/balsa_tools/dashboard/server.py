@@ -166,7 +166,7 @@ class Server:
 
     async def _handle_login(self, request: web.Request) -> web.Response:
         code = str((await _read_json_object(request)).get("code"))
-        session = self.sessions.redeem(code, lambda: peers.is_own(*_peer_address(request)))
+        session = self.sessions.redeem(code, lambda: peers.is_own(request.transport))
         if session is None:
             return _message_response(401, "this link was used already, or is too old")
         response = web.json_response({"key": session.key})
@@ -374,11 +374,6 @@ def _cookie(request: web.Request) -> str:
     cookies.
     """
     return f"balsa-dashboard-{request.host.rpartition(':')[2]}"
-
-
-def _peer_address(request: web.Request) -> tuple[str, int]:
-    address, port = request.transport.get_extra_info("peername") if request.transport else ("0.0.0.0", 0)
-    return address, port
 
 
 async def _read_json_object(request: web.Request) -> dict[str, Any]:
