@@ -1,8 +1,10 @@
 """How the board follows a cluster: its processes, its objects, and what pods use."""
 
 import asyncio
+import queue
 import re
 import signal
+import threading
 import time
 import webbrowser
 from types import SimpleNamespace
@@ -296,13 +298,28 @@ def served(sim, flags):
     return re.sub(r"(?<=1:)\d+/#login=\S{32}|(\w\w:){31}\w\w", "…", output)
 
 
+def test_the_command_does_not_wait_for_the_browser_to_exit(sim, members, monkeypatch):
+    """`webbrowser.open` returns only when the program in $BROWSER has exited."""
+    sim.up(f"{SMALL} --nodes 0")
+    sim.answers["POST /apis/authentication.k8s.io/v1/selfsubjectreviews"] = (
+        201,
+        {"status": {"userInfo": {}}},
+    )
+    has_served, outlived = threading.Event(), queue.SimpleQueue()
+    monkeypatch.setattr(webbrowser, "open", lambda _: outlived.put(has_served.wait(10)))
+    monkeypatch.setenv("BROWSER", "any")
+    served(sim, "--http")
+    has_served.set()
+    assert outlived.get(timeout=10)
+
+
 def test_the_command_prints_a_link_and_serves_until_a_signal(sim, members, monkeypatch):
     sim.up(f"{SMALL} --nodes 0")
     sim.answers["POST /apis/authentication.k8s.io/v1/selfsubjectreviews"] = (
         201,
         {"status": {"userInfo": {}}},
     )
-    monkeypatch.setattr(webbrowser, "open", (opened := []).append)
+    monkeypatch.setattr(webbrowser, "open", (opened := queue.SimpleQueue()).put)
     monkeypatch.setenv("BROWSER", "any")
     assert served(sim, "--no-open").startswith(
         "2> warning: the page has not answered: nothing listens there\n"
@@ -317,11 +334,12 @@ def test_the_command_prints_a_link_and_serves_until_a_signal(sim, members, monke
         "the cluster's own.\n"
         "Its SHA-256 fingerprint is ….\n"
     )
-    assert opened == []
+    assert opened.empty()
     assert served(sim, f"--http --kubeconfig {sim.home.admin}") == (
         "The dashboard is at\n\n  http://127.0.0.1:…\n\nThe link works once, within 10 minutes.\n"
     )
-    assert [each.partition(":")[0] for each in opened] == ["http"]
+    assert opened.get(timeout=10).startswith("http:")
+    assert opened.empty()
     sim.home.kubeconfig.unlink()
     assert sim.balsa("dashboard --port 65535").endswith("; `balsa kubeconfig` creates it again\nexit 1\n")
     assert "creates it again" not in sim.balsa("dashboard --port 1 --kubeconfig none")

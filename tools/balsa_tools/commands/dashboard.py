@@ -9,6 +9,7 @@ import os
 import signal
 import ssl
 import sys
+import threading
 import time
 import webbrowser
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
@@ -228,7 +229,8 @@ def _print_login_link(sessions: Sessions, page: str, opens: bool, home: Home | N
         _call_on_enter_key(lambda: say(f"  {link()}\n", flush=True))
     sys.stdout.flush()
     if opens and _has_screen():
-        webbrowser.open(link(is_personal=True))
+        # The call can last until the browser exits, and the page has to be served meanwhile.
+        threading.Thread(target=webbrowser.open, args=(link(is_personal=True),), daemon=True).start()
 
 
 def _fingerprint(home: Home) -> str:
