@@ -94,24 +94,27 @@ class ProcessFinder:
 
     def __init__(self) -> None:
         self._recent: dict[int, None] = {}
-        self._pid_by_link: dict[str, int] = {}
+        self._seen: dict[str, tuple[int, str]] = {}  # The PID and the descriptor's path, by link.
 
     def find(self, peer: PeerSocket) -> Generator[None, None, Process | None]:
         """Return the process that has a socket open, or None. It yields after each small step."""
         if os.geteuid() not in (0, peer.uid):  # Another user's descriptors cannot be read.
             return None
         wanted = f"socket:[{peer.inode}]"
-        if wanted in self._pid_by_link:
-            return self._found(self._pid_by_link.pop(wanted))
-        if len(self._pid_by_link) > _MAX_KNOWN_SOCKETS:
-            self._pid_by_link.clear()
+        if wanted in self._seen:
+            pid, path = self._seen.pop(wanted)
+            with suppress(OSError):  # The process may have passed the socket on, or exited.
+                if os.readlink(path) == wanted:  # noqa: PTH115  # The text is no path.
+                    return self._found(pid)
+        if len(self._seen) > _MAX_KNOWN_SOCKETS:
+            self._seen.clear()
         for pid in self._candidates():
-            for link in _open_files(pid):
+            for path, link in _open_files(pid):
                 if link == wanted:
                     return self._found(pid)
                 # A client that opens many connections at once would otherwise be searched anew for each.
                 if pid in self._recent and link.startswith("socket:"):
-                    self._pid_by_link[link] = pid
+                    self._seen[link] = (pid, path)
                 yield
             yield
         return None
@@ -141,15 +144,16 @@ class ProcessFinder:
             return None
 
 
-def _open_files(pid: int) -> Iterator[str]:
-    """Yield what a process's descriptors refer to, the highest first, since a new socket is usually among them."""
+def _open_files(pid: int) -> Iterator[tuple[str, str]]:
+    """Yield each descriptor's path and target, the highest first, since a new socket is usually among them."""
     try:
         descriptors = os.listdir(f"/proc/{pid}/fd")  # noqa: PTH208  # It is faster.
     except OSError:
         return
     for descriptor in reversed(descriptors):
+        path = f"/proc/{pid}/fd/{descriptor}"
         try:
-            yield os.readlink(f"/proc/{pid}/fd/{descriptor}")  # noqa: PTH115  # The text is no path.
+            yield path, os.readlink(path)  # noqa: PTH115  # The text is no path.
         except PermissionError:  # From a user namespace, the kernel lists them all, and then refuses each.
             return
         except OSError:  # It has been closed.

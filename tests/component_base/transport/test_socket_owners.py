@@ -1,6 +1,8 @@
-"""A search for the owner of a socket costs little when it cannot succeed."""
+"""A search for the owner of a socket names a process that has it open, and costs little when it cannot succeed."""
 
 import os
+import socket
+import subprocess
 import sys
 import time
 
@@ -28,6 +30,17 @@ def test_a_process_that_refuses_one_descriptor_is_not_asked_for_the_others(monke
         patch.setattr(os, "readlink", refuse)
         list(ProcessFinder().find(PeerSocket(1, os.geteuid())))
     assert len(asked) == 1
+
+
+def test_a_socket_that_was_passed_on_is_not_named_after_its_former_owner():
+    finder = outside_finder._BoundedFinder()
+    with socket.socket() as own, socket.socket() as passed:
+        own_inode, passed_inode = (os.fstat(each.fileno()).st_ino for each in (own, passed))
+        for _ in range(2):  # The second search notes the other sockets of this process.
+            assert finder.find(own_inode).pid == os.getpid()
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[passed.fileno()]) as child:
+            passed.close()
+            assert finder.find(passed_inode).pid == child.pid
 
 
 class Machine:
