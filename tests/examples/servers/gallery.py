@@ -70,7 +70,8 @@ GALLERY = {
 def verify(cluster: Cluster, name: str, trial: Trial, _: bool) -> bool:
     """Run `balsa chaos` on an application, print its verdicts, and return whether they were right."""
     case, namespace = GALLERY[trial.name], cluster.namespace(name)
-    cluster.balsa("image", "set", "nginx", "--", "/usr/sbin/nginx", "-g", "daemon off;")  # for Helm's chart
+    nginx = f"{manifests.NGINX_FILES}; exec /usr/sbin/nginx -g 'daemon off;'"
+    cluster.balsa("image", "set", "nginx", "--", "sh", "-c", nginx)  # for Helm's chart
     for group in case.objects(trial.is_twin):
         namespace.apply(*group)
         for each in (one for one in group if "replicas" in one.get("spec", ())):

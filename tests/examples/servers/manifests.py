@@ -30,6 +30,8 @@ trap 'kill $!; timeout 10 tail --pid=$! -s 0.1 -f /dev/null; exit 0' TERM
 } &
 wait $!
 """
+# A container of this machine's programs does not see its /var, where Debian's nginx keeps its files.
+NGINX_FILES = "mkdir -p /var/lib/nginx /var/log/nginx /var/www/html && touch /var/www/html/index.html"
 NGINX = """daemon off; pid /tmp/pid; error_log stderr; user root; events {}
 http { access_log off; server { listen 8080;
   location = /healthz { return 200; }
@@ -42,7 +44,9 @@ def nginx(is_sound: bool) -> list[list[dict]]:
     backend = _deployment(
         "backend", ["busybox", "httpd", "-f", "-p", "8080", "-h", "/usr/share"], _probe(8080)
     )
-    start = f"echo '{NGINX}' > /tmp/nginx.conf; exec /usr/sbin/nginx -e stderr -c /tmp/nginx.conf"
+    start = (
+        f"{NGINX_FILES}; echo '{NGINX}' > /tmp/nginx.conf; exec /usr/sbin/nginx -e stderr -c /tmp/nginx.conf"
+    )
     proxy = _deployment("web", ["sh", "-c", start], _probe(8080, "/healthz") | PRE_STOP)
     return [
         [backend, _service("backend", 8080, **({} if is_sound else {"clusterIP": "None"}))],
