@@ -13,20 +13,17 @@ import time
 from collections.abc import Callable, Mapping
 from operator import truediv
 from pathlib import Path
-from typing import TypeVar
 
 from bench import sizes, versions
 from bench.versions import TODAY, Code
 
-T = TypeVar("T")
-R = TypeVar("R")
 Figures = dict[str, float]
 
 MAX_STOLEN_SHARE = 0.05
 REPEATS_PER_ROUND = 2  # at most; then the least disturbed rounds count
 
 
-def compare(
+def compare[T](
     subjects: Mapping[str, T], measure: Callable[[T], Figures], rounds: int, repeat_until_s: float = math.inf
 ) -> dict[str, Figures]:
     """For each figure the median of each subject, and of today's as a multiple of each other's in its round.
@@ -47,7 +44,7 @@ def of_versions(measure: Callable[[Code], Figures], rounds: int = 1) -> dict[str
         return compare(codes, measure, count, math.inf if count > 1 else 0)
 
 
-def _quietest(take: Callable[[], tuple[float, R]], rounds: int, repeat_until_s: float) -> list[R]:
+def _quietest[R](take: Callable[[], tuple[float, R]], rounds: int, repeat_until_s: float) -> list[R]:
     taken: list[tuple[float, R]] = []
     for _ in range(rounds * (1 + REPEATS_PER_ROUND)):
         taken = sorted([*taken, take()], key=lambda each: each[0])[:rounds]
@@ -60,7 +57,7 @@ def _quietest(take: Callable[[], tuple[float, R]], rounds: int, repeat_until_s: 
     return [figures for _, figures in taken]
 
 
-def _round(subjects: Mapping[str, T], measure: Callable[[T], Figures]) -> tuple[float, dict[str, Figures]]:
+def _round[T](subjects: Mapping[str, T], measure: Callable[[T], Figures]) -> tuple[float, dict[str, Figures]]:
     """The largest share of the processors' time that a subject lost to the host, and the figures of each."""
     shares, figures = [], {}
     for name, subject in subjects.items():

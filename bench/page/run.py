@@ -112,7 +112,7 @@ def _measure(part: str, saved: Saved, starts: Mapping[str, rounds.Start], loads:
             counts = _counts(taken, loads)
             number = min(counts.values())
             taken.append(rounds.take(starts, number, part, [], [it for it in loads if counts[it] == number]))
-    except (subprocess.CalledProcessError, AssertionError):
+    except subprocess.CalledProcessError, AssertionError:
         traceback.print_exc()
         return False
     print(f"{part} took {time.monotonic() - began_s:.0f} s", flush=True)

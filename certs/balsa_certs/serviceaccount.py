@@ -79,7 +79,7 @@ def _private(block: bytes) -> PrivateKey | None:
     """Parse a PEM private key, or return None if it is unreadable, encrypted, or of a kind that signs no tokens."""
     try:
         key = serialization.load_pem_private_key(block, None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return None
     if isinstance(key, ec.EllipticCurvePrivateKey):
         return key if key.curve.name in _BY_CURVE else None
@@ -96,7 +96,7 @@ def _public(kind: str, block: bytes) -> PublicKey | None:
             key: object = x509.load_pem_x509_certificate(block).public_key()
         else:
             key = serialization.load_pem_public_key(block)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return None
     if isinstance(key, ec.EllipticCurvePublicKey):
         return key if key.curve.name in _BY_CURVE else None

@@ -117,7 +117,7 @@ def _trust(context: ssl.SSLContext, block: str) -> bool:
     """Trust one PEM certificate, and return whether it could be read. An unreadable one is skipped, as in Go."""
     try:
         context.load_verify_locations(cadata=block.encode("ascii", "ignore").decode())
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         return False
     return True
 
@@ -185,6 +185,6 @@ def _send_no_root(context: ssl.SSLContext) -> None:
         library, address = found
         try:
             has_only_roots = all(each["subject"] == each["issuer"] for each in context.get_ca_certs())
-        except (ssl.SSLError, ValueError):  # Python decodes more of a certificate than OpenSSL needs
+        except ssl.SSLError, ValueError:  # Python decodes more of a certificate than OpenSSL needs
             has_only_roots = False
         library.SSL_CTX_ctrl(address, _SET_MODE if has_only_roots else _CLEAR_MODE, _NO_AUTO_CHAIN, None)

@@ -11,7 +11,6 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -38,8 +37,6 @@ _UNDERSTOOD = {
     ExtensionOID.SUBJECT_KEY_IDENTIFIER,
 }
 _BROKEN_HASHES = (hashes.MD5, hashes.SHA1)
-
-T = TypeVar("T", bound=x509.ExtensionType)
 
 
 class ClientAuthorities:
@@ -175,7 +172,7 @@ class _Search:
             if isinstance(certificate.signature_hash_algorithm, _BROKEN_HASHES):
                 return False
             certificate.verify_directly_issued_by(issuer)
-        except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
             return False
         return True
 
@@ -196,7 +193,7 @@ def _check(certificate: x509.Certificate, now: datetime, usage: x509.ObjectIdent
         raise Untrusted(f"x509: a key of {key.key_size} bits is too short")
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[T]) -> T | None:
+def _find_extension[T: x509.ExtensionType](certificate: x509.Certificate, kind: type[T]) -> T | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
@@ -220,6 +217,6 @@ def is_request_signed(request: x509.CertificateSigningRequest) -> bool:
             key.verify(request.signature, request.tbs_certrequest_bytes, ec.ECDSA(digest))
         else:
             return False
-    except (InvalidSignature, UnsupportedAlgorithm):
+    except InvalidSignature, UnsupportedAlgorithm:
         return False
     return True

@@ -329,7 +329,7 @@ def serve_one(listener: socket.socket, handle: _Handler) -> None:
 def _answer_request_line(handle: _Handler, line: bytes) -> Mapping[str, Any]:
     try:
         request = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         request = None
     if not isinstance(request, dict):
         return {"error": "the request is no JSON object"}

@@ -264,7 +264,7 @@ class Home:
         """Return the PID of the supervisor that last held the cluster's lock, or 0 if none is known."""
         try:
             return int(self.lock.read_text() or 0)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
 
     def log_of(self, process: str) -> Path:

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from balsa_certs.errors import CertsError
 from balsa_launcher.cluster_spec import ETCD_PREFIX, ClusterSpec
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from balsa_store.client.login import Login
 
 REQUEST_TIMEOUT_S = 5.0
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,12 +115,12 @@ class StoreAccess:
             self.endpoints, context, timeout_s, renaming=prefix.renaming(self.prefix), login=self.login()
         )
 
-    def run(self, work: Callable[[StoreClient], Awaitable[_T]], timeout_s: float) -> _T:
+    def run[T](self, work: Callable[[StoreClient], Awaitable[T]], timeout_s: float) -> T:
         """Run `work` with a client of the store in a new event loop, and return its result. Raises StoreError,
         ClusterError."""
         import asyncio  # most commands do without it
 
-        async def with_client() -> _T:
+        async def with_client() -> T:
             async with self.client(timeout_s) as client:
                 return await work(client)
 

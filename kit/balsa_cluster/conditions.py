@@ -75,7 +75,7 @@ def _value_at_path(found: Any, path: str) -> Any:
     for name, index in _STEP.findall(path):
         try:
             found = found[name or int(index)]
-        except (KeyError, IndexError, TypeError):
+        except KeyError, IndexError, TypeError:
             return _ABSENT
     return found
 

@@ -154,7 +154,7 @@ def balsa_store_cluster(
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     """Manage the tests of the store for as long as this plugin's `balsa_store_cluster` lives."""
     outcome = yield
     is_ours = fixturedef.argname == "balsa_store_cluster" and fixturedef.func.__module__ == __name__

@@ -106,7 +106,7 @@ class Client:
                 content = answer.read()
                 self.warnings = answer.headers.get_all("Warning") or []
                 return answer.status, dict(answer.headers.items()), content
-            except (HTTPException, OSError):
+            except HTTPException, OSError:
                 self.close()
                 if fresh or attempt == 2:
                     raise

@@ -220,7 +220,7 @@ class Site(Cluster):
                 process.send_signal(signal.SIGINT)
                 process.wait(stretched(TIMEOUT_S))
                 return 0, log.read_text(errors="replace")
-            except (AssertionError, TimeoutError, subprocess.TimeoutExpired):
+            except AssertionError, TimeoutError, subprocess.TimeoutExpired:
                 process.terminate()
                 return None, log.read_text(errors="replace")
 

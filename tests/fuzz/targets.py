@@ -110,7 +110,7 @@ def channel(data: bytes) -> bool:
     try:
         found = channel_frames.FrameReader(channel_frames.MAX_CALL_BYTES).feed(data)
         return bool([_decode_call(kind, payload) for _, kind, payload in found])
-    except (channel_frames.FrameTooLarge, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except channel_frames.FrameTooLarge, msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return False
 
 
@@ -173,7 +173,7 @@ def header_block(data: bytes) -> bool:
     for start in (len(data) // 2, 0):  # the second meets what the first left in the table
         try:
             head = decoder.decode(data[start:])
-        except (BadBlock, MalformedRequest):
+        except BadBlock, MalformedRequest:
             continue
         assert sum(len(name) + len(value) for name, value in head.headers.items()) <= MAX_BLOCK_BYTES
         understood = True
@@ -221,7 +221,7 @@ def snapshot(data: bytes) -> bool:
     try:
         snapshots.read_meta(path)
         machine.StoreMachine(LeaseKeeper(lambda: 0.0)).restore(snapshots.chunks(path))
-    except (StorageError, Damaged):
+    except StorageError, Damaged:
         return False
     return True
 
@@ -242,7 +242,7 @@ def etcd_file(data: bytes) -> bool:
         try:
             with Reader(Path(file.name)) as reader:
                 restore(reader)
-        except (BadFile, Damaged):
+        except BadFile, Damaged:
             return False
     return True
 

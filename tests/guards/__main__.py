@@ -167,7 +167,7 @@ def _results_of(file: str) -> Path:
 def _last_killers(file: str) -> dict[str, str]:
     try:
         return json.loads(_results_of(file).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -53,7 +53,7 @@ def test_chains_are_accepted_as_by_go(drawn, host, tmp_path):
 def accepts(verifier, *given):
     try:
         verifier(*given)
-    except (Untrusted, library.VerificationError, ssl.SSLCertVerificationError):
+    except Untrusted, library.VerificationError, ssl.SSLCertVerificationError:
         return False
     return True
 

@@ -65,7 +65,7 @@ def sweep(trial: Callable[[Step], None], *chosen: str) -> None:
             try:
                 trial(step)
                 assert step.reached or (is_full and number), "the command has no such step"
-            except (Exception, pytest.fail.Exception):
+            except Exception, pytest.fail.Exception:
                 failures.append(where)
                 print(traceback.format_exc())
             outcome = "FAILED" if where in failures else "ok"

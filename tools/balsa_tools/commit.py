@@ -23,5 +23,5 @@ def find() -> str:
         return subprocess.run(
             command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
         ).stdout.strip()
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""

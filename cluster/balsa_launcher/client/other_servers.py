@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -22,9 +22,6 @@ from balsa_launcher import client, control
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.cluster_spec import MACHINE_AGENT, STORE_CLIENTS
 from balsa_launcher.errors import ClocksDiffer, ClusterError, NoSuchProcess, Unavailable
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 TIMEOUT_S = 1.5
 _WRONG_DATES = {9: "is not valid yet", 10: "has expired"}  # by OpenSSL's X509_V_ERR_…
@@ -131,7 +128,7 @@ def is_alive(cluster: ClusterClient, server: Server) -> bool:
     return not cluster.spec.etcd_servers and member_status(cluster, url) is not None
 
 
-def together(work: Callable[[T], R], items: Iterable[T]) -> Iterator[tuple[T, R]]:
+def together[T, R](work: Callable[[T], R], items: Iterable[T]) -> Iterator[tuple[T, R]]:
     """Run `work` on all items in threads, and yield each item with its result as it finishes. Unread results are
     not waited for.
     """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import yaml
 
@@ -14,7 +14,6 @@ from balsa_launcher.errors import ClusterError
 
 _NULL, _MERGE = "tag:yaml.org,2002:null", "tag:yaml.org,2002:merge"
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-T = TypeVar("T")
 
 
 class BadFile(ClusterError):
@@ -71,7 +70,7 @@ class Entry:
         typed."""
         return str(yaml.serialize(self.node, allow_unicode=True))
 
-    def parsed(self, convert: Callable[[str], T]) -> T:
+    def parsed[T](self, convert: Callable[[str], T]) -> T:
         """Return the entry's text as converted by `convert`, whose ValueError is reported as an error
         in the file.
         """

@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from itertools import takewhile
-from typing import Any, TypeVar
+from typing import Any
 
 from balsa_base.program import process_table
 from balsa_base.program.overload import Deadline
@@ -52,7 +52,6 @@ ETCD_TIMEOUT_S = 1.2  # a member without a majority says so after a second
 STARTING_S = 10.0  # for this long after its start, a member may still be reading its log
 
 Row = control.ProcessStatus
-T = TypeVar("T")
 
 
 def trouble(home: Home, *, api: bool = True) -> str:
@@ -82,7 +81,7 @@ def require_unless_starting(home: Home) -> None:
             require(home)
 
 
-def guarded(home: Home, work: Callable[[], T], *, api: bool = True) -> T:
+def guarded[T](home: Home, work: Callable[[], T], *, api: bool = True) -> T:
     """Run `work` and return its result, but raise Unavailable or NotRunning as soon as the cluster turns out
     to be unable to answer, instead of waiting for a timeout. `work` runs in a daemon thread, which is then
     left behind: this is for commands, which end.

@@ -125,5 +125,5 @@ def rows(home: Home) -> list[health.Row]:
     """Return the supervisor's status of each process, or nothing if it does not answer."""
     try:
         return control.call(home, {"op": "status"})["processes"]
-    except (ClusterError, KeyError):
+    except ClusterError, KeyError:
         return []

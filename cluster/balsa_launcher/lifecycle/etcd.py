@@ -13,7 +13,6 @@ import shlex
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import PurePosixPath
-from typing import TypeVar
 
 from balsa_base.program.overload import stretched
 from balsa_control_plane.apiserver.storage import compactor, keys
@@ -25,8 +24,6 @@ from balsa_launcher.lifecycle import compaction, own_data
 from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import Compare, Op, PermissionDenied, StatusResponse, StoreClient, StoreError
 from balsa_store.client.types import prefix_end
-
-T = TypeVar("T")
 
 MARK_SUFFIX = ".balsa_owner"
 MARK = (ETCD_PREFIX + MARK_SUFFIX).encode()
@@ -47,7 +44,7 @@ CAUSES = {  # explanations, by a part of the error's text
 }
 
 
-def ask(access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
+def ask[T](access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
     """Run `work` with a client of the etcd, and return its result. Raises ClusterError with the cause."""
     try:
         return access.run(work, stretched(TIMEOUT_S))

@@ -6,7 +6,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterable
 from functools import reduce
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import quote
 
 import orjson
@@ -37,7 +37,6 @@ _LONG_VALUE = re.compile(r"Invalid value: .{80,}[}\]\"]: ", re.DOTALL)
 _IMMUTABLE = re.compile(
     r"immutable|(may not|cannot) (change|be changed|be updated|add or remove)|updates to .* forbidden"
 )
-T = TypeVar("T")
 
 
 class Key(NamedTuple):
@@ -176,7 +175,7 @@ class Objects:
                 return
         raise ClusterError(f"{Key.of(live)} is still being deleted, so it cannot be made again yet")
 
-    def _retry_transient_refusals(self, obj: Object, work: Callable[[], T]) -> T:
+    def _retry_transient_refusals[T](self, obj: Object, work: Callable[[], T]) -> T:
         for _ in Polls(WAIT_S, POLL_S):
             self._waiting(f"{obj['kind']} {obj['metadata']['name']}")
             try:

@@ -168,7 +168,7 @@ def _only_in_earlier_store(home: Home, spec: ClusterSpec, own: OwnData) -> list[
     example, earlier releases did not move them."""
     try:
         machine = store_reset.newest_state(home, spec)
-    except (OSError, StorageError, Damaged):  # The files are set aside in any case.
+    except OSError, StorageError, Damaged:  # The files are set aside in any case.
         return []
     reserved = own_keys.of_cluster()
     moved = {record.key for record in own.records}

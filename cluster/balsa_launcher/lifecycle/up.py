@@ -157,7 +157,7 @@ def _start_or_join(
     try:
         with launch.interrupted_by_signals():
             stored, spec, reached = _start(home, request, lock, exec_, began, progress, meanwhile)
-    except (Waiting, StoreRefuses):
+    except Waiting, StoreRefuses:
         raise
     except BaseException as error:
         progress.clear()
@@ -355,7 +355,7 @@ def _start(
                 grown = spec.with_counts({"nodes": grown.counts["nodes"]})
                 reconfigure.change_running(home, spec, grown, began, progress)
                 reached = _wait_for_stages(home, grown, supervisor.is_alive, began, progress)
-    except (Waiting, StoreRefuses):  # The remedy needs a running store.
+    except Waiting, StoreRefuses:  # The remedy needs a running store.
         raise
     except BaseException:
         supervisor.stop()

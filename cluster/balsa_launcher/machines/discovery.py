@@ -59,7 +59,7 @@ def authority(data: dict[str, str], token: str, pinned: str) -> bytes:
             yaml_text.load(content.encode())["clusters"][0]["cluster"]["certificate-authority-data"]
         )
         found = ca.key_hash(pem)
-    except (LookupError, TypeError, ValueError, AttributeError, yaml.YAMLError):
+    except LookupError, TypeError, ValueError, AttributeError, yaml.YAMLError:
         raise ClusterError(
             "the cluster's ConfigMap cluster-info names no CA; `balsa token` there writes it"
         ) from None

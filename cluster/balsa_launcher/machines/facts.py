@@ -84,7 +84,7 @@ def _ask_agent(client: ClusterClient, server: Server) -> tuple[Standing, Roster 
         theirs = msgspec.convert(other_servers.ask(client, server, "/roster"), Roster)
     except ClocksDiffer:
         return Standing.OTHER_CLOCK, None
-    except (ClusterError, msgspec.ValidationError):
+    except ClusterError, msgspec.ValidationError:
         return Standing.SILENT, None
     if not theirs.has(server):  # another machine has its address, or it is about to stop
         return Standing.SILENT, theirs

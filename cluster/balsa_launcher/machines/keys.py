@@ -95,7 +95,7 @@ def opened(secret: meta.Object, key: str) -> Handover:
     Pure. Raises ClusterError."""
     try:
         data = Seal(bytes.fromhex(key)).open(base64.b64decode(secret["data"]["keys"]), meta.name_of(secret))
-    except (NoKey, LookupError, ValueError):
+    except NoKey, LookupError, ValueError:
         raise ClusterError(
             f"--certificate-key is not the one that was printed with this token; {_NEW_LINE}"
         ) from None

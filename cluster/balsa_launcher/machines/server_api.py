@@ -129,7 +129,7 @@ async def _receive_rival_roster(rivals: Rivals, request: web.Request) -> web.Res
 async def _forward_to_supervisor(home: Home, request: web.Request) -> web.Response:
     try:
         message = await request.json()
-    except (ValueError, LookupError, RecursionError):
+    except ValueError, LookupError, RecursionError:
         message = None
     if not isinstance(message, dict):
         raise web.HTTPBadRequest(text="this is no JSON object")

@@ -127,7 +127,7 @@ def join_as_server(
     joining = _Joining(home, before, wanted, bootstrap, keys.fetch(bootstrap, key), progress, last_step)
     try:
         joining.run(is_again)
-    except (ClusterError, KeyboardInterrupt):
+    except ClusterError, KeyboardInterrupt:
         if role is Role.NONE:
             _give_up(home, progress)
         elif role is home.role() is Role.WORKER:

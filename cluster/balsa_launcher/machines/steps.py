@@ -6,7 +6,6 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from http import HTTPStatus
-from typing import TypeVar
 
 from balsa_certs.errors import CertsError
 from balsa_certs.kubeconfig import KubeConfig
@@ -22,7 +21,6 @@ from balsa_launcher.state import joined, roster, set_aside, store_record
 from balsa_launcher.state.roster import Roster
 from balsa_launcher.supervisor import restart_lock
 
-T = TypeVar("T")
 Actions = Mapping[Act, Callable[[Step], object]]
 
 
@@ -119,7 +117,7 @@ class Command:
         )
 
 
-def accepted(decided: T | Refusal) -> T:
+def accepted[T](decided: T | Refusal) -> T:
     """Return a planner's result unchanged. Raises ClusterError if the result is a `Refusal`."""
     if isinstance(decided, Refusal):
         raise ClusterError(decided.why)

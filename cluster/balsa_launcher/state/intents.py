@@ -51,7 +51,7 @@ class _Intent(msgspec.Struct, kw_only=True):
             if format_number.read(data) > FORMAT:
                 raise StateNewer(f"{path} was written by a newer version of Balsa; use that version")
             return msgspec.json.decode(data, type=cls)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except (OSError, msgspec.MsgspecError) as error:
             raise StateDamaged(f"cannot read {path}, which an interrupted command left: {error}") from error

@@ -81,7 +81,7 @@ _HALF_WRITTEN = re.compile(r"\.(.+)\.\d+")  # an interrupted `write_atomic` leav
 def holds_cluster(home: Home) -> bool:
     try:
         document = json.loads(home.spec.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         document = None
     if isinstance(document, dict) and {"format", "token"} <= document.keys():
         return True
@@ -93,7 +93,7 @@ def _has_run_on_etcd(home: Home) -> bool:
     """Tell whether the last start used an existing etcd, so that no data of a store are to be expected here."""
     try:
         document = json.loads(home.good_components.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return isinstance(document, dict) and bool(document.get("etcd_servers")) and home.good_spec.is_file()
 
@@ -287,7 +287,7 @@ def _is_needed(directory: Path) -> bool:
         return True
     try:
         return real in (Path.home(), Path(pwd.getpwuid(real.stat().st_uid).pw_dir))
-    except (KeyError, RuntimeError):  # users without an entry have no home
+    except KeyError, RuntimeError:  # users without an entry have no home
         return False
 
 

@@ -210,7 +210,7 @@ def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, leaf: Leaf
         certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authority.cert_pem))
         has_key = serviceaccount.load_private_key(key).public_key() == certificate.public_key()
     # InvalidSignature means that its CA was lost since.
-    except (OSError, ValueError, TypeError, InvalidSignature, Unreadable):
+    except OSError, ValueError, TypeError, InvalidSignature, Unreadable:
         return False
     dates = Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
     wanted, found = set(leaf.sans), _subject_alt_names(certificate)

@@ -8,13 +8,10 @@ import os
 import pickle
 import signal
 from collections.abc import Callable
-from typing import TypeVar
 
 from balsa_base.program import threads
 from balsa_launcher.errors import ClusterError
 from balsa_node import forks, linux, subordinate_ids
-
-T = TypeVar("T")
 
 
 def enter() -> None:
@@ -25,7 +22,7 @@ def enter() -> None:
             subordinate_ids.enter_user_namespace()
 
 
-def call(work: Callable[[], T]) -> T:
+def call[T](work: Callable[[], T]) -> T:
     """Run `work` in a child process that can access the files that pods wrote as other users, and return its
     result or raise its error."""
     threads.await_rest()

@@ -27,7 +27,7 @@ def decoded(key: bytes, value: bytes) -> Object:
     try:
         if key.startswith(keys.ROOT) and len(value) <= MAX_OBJECT_BYTES:
             return codec.decode_stored(value, 0)
-    except (codec.Undecodable, AttributeError, TypeError):
+    except codec.Undecodable, AttributeError, TypeError:
         pass
     raise Unreadable(key.decode(errors="replace"))
 

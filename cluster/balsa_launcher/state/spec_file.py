@@ -24,7 +24,7 @@ import re
 import shlex
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import orjson
@@ -35,8 +35,6 @@ from balsa_launcher.errors import NO_API, ClusterError, NotRunning, StateDamaged
 from balsa_launcher.home import Home
 from balsa_launcher.role import Role
 from balsa_launcher.state import intents, roster
-
-T = TypeVar("T")
 
 FORMAT = 3
 READABLE = (1, 2, 3)  # these formats can be read; a start writes the newest
@@ -141,7 +139,7 @@ def _components_format(spec: ClusterSpec) -> int:
     return 4 if spec.hostnames else 3 if spec.machine else 2 if spec.etcd_servers else 1
 
 
-def _partition_by_key(
+def _partition_by_key[T](
     values: dict[str, T], is_first: Callable[[str], bool]
 ) -> tuple[dict[str, T], dict[str, T]]:
     first = {name: value for name, value in values.items() if is_first(name)}
@@ -234,7 +232,7 @@ class _Required(msgspec.Struct):
 def _read_if_present(path: Path) -> bytes | None:
     try:
         return path.read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise StateDamaged(f"cannot read {path}: {error.strerror}") from error

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -24,8 +23,6 @@ from balsa_launcher.state.shared_settings import Shared
 from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import Compare, Op, StoreClient, StoreError
 from balsa_store.client.errors import describe
-
-T = TypeVar("T")
 
 KEY = f"{ETCD_PREFIX}.balsa_servers".encode()
 TIMEOUT_S = 5.0
@@ -50,7 +47,7 @@ class Record(msgspec.Struct, frozen=True):
             raise ClusterError(f"cannot read the cluster's settings: {error}") from error
 
 
-def run(home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
+def run[T](home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
     """Run `work` with a client of the store, and return its result. Raises ClusterError."""
     try:
         return StoreAccess.of(home, spec).run(work, stretched(TIMEOUT_S))

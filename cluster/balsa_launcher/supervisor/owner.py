@@ -64,7 +64,7 @@ class Owner:
         """Return the process that the cluster must not outlive, or None if it has none."""
         try:
             return cls(home.owner, int(home.owner.read_text()))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def fileno(self) -> int:

@@ -258,7 +258,7 @@ def _json_objects(text: str, repeated: Callable[[str], None]) -> list[Any]:
         while text.startswith("{", at := _after_space(text, at)):
             value, at = decoder.raw_decode(text, at)
             found.append(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     return found if at == len(text) else []
 

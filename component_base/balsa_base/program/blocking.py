@@ -6,12 +6,9 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-async def in_thread(work: Callable[[], T]) -> T:
+async def in_thread[T](work: Callable[[], T]) -> T:
     """Return the result of `work`, which runs in a daemon thread."""
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()

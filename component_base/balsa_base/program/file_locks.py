@@ -37,7 +37,7 @@ def is_held(path: Path) -> bool:
     """Tell whether somebody holds an exclusive lock on a file or directory. This creates no file."""
     try:
         descriptor = os.open(path, os.O_RDONLY)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     try:
         return not try_lock(descriptor, shared=True)  # shared, so that two who ask do not see each other

@@ -143,6 +143,6 @@ def _text(action: argparse.Action, typed: str) -> str:
 def _accepts_value(action: argparse.Action, text: str) -> bool:
     try:
         value = action.type(text) if callable(action.type) else text
-    except (ValueError, argparse.ArgumentTypeError):
+    except ValueError, argparse.ArgumentTypeError:
         return False
     return action.choices is None or value in action.choices

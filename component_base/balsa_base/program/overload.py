@@ -35,7 +35,7 @@ class _RunDelay:
     def slowdown(self) -> float:
         try:
             ran_ns, waited_ns = map(int, _SCHEDSTAT.read_text().split()[:2])
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 1.0
         if self._pid != os.getpid():  # a fork counts from zero
             self._pid, self._ran_ns, self._waited_ns = os.getpid(), 0, 0

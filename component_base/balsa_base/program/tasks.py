@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeVar, cast
-
-_T = TypeVar("_T")
+from typing import cast
 
 
-async def gather_all(*work: Awaitable[_T]) -> list[_T]:
+async def gather_all[T](*work: Awaitable[T]) -> list[T]:
     """Return the results in order, or raise the first exception in that order, once all of `work` has ended.
 
     `asyncio.gather` raises at once and leaves the others running. Their writes would then arrive after the answer
@@ -19,10 +17,10 @@ async def gather_all(*work: Awaitable[_T]) -> list[_T]:
     for each in results:
         if isinstance(each, BaseException):
             raise each
-    return cast(list[_T], results)
+    return cast(list[T], results)
 
 
-async def shielded(future: asyncio.Future[_T]) -> _T:
+async def shielded[T](future: asyncio.Future[T]) -> T:
     """Return the result of a future, which keeps running if the caller is cancelled.
 
     Use this instead of `asyncio.shield` if other code handles an error that comes after the cancellation. From

@@ -113,7 +113,7 @@ class _WholeResponses:
         seen, headers = self._seen, self._headers
         try:
             self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             seen.clear()
         status, found = self._parser.get_status_code(), None
         is_one = len(seen) == 3 and seen[2] is True and data.startswith(b"HTTP/")

@@ -52,7 +52,7 @@ def peer_socket(own: tuple[str, int], peer: tuple[str, int]) -> PeerSocket | Non
         with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
             kernel.send(_question(own, peer))
             answer = kernel.recv(1024, socket.MSG_DONTWAIT)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if _HEADER.unpack_from(answer)[1] != _SOCK_DIAG_BY_FAMILY:
         return None
@@ -126,7 +126,7 @@ class ProcessFinder:
         try:
             last_pid = int(Path("/proc/loadavg").read_text().split()[-1])
             pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]  # noqa: PTH208  # It is faster.
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         pids.sort(key=lambda pid: (pid > last_pid, -pid))  # PIDs wrap around.
         yield from (
@@ -140,7 +140,7 @@ class ProcessFinder:
             del self._recent[next(iter(self._recent))]
         try:
             return Process(_program(pid), pid, int(process_table.stat_fields(pid)[3]))
-        except (OSError, IndexError):  # It has exited.
+        except OSError, IndexError:  # It has exited.
             return None
 
 

@@ -16,15 +16,13 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 HANDSHAKE_TIMEOUT_S = 60.0
 GOODBYE_TIMEOUT_S = 30.0
 LINGERING_GOODBYE_TIMEOUT_S = 4 * 3600.0  # the kubelet's streaming-connection-idle-timeout
 RECORD_BYTES = 16 * 1024
 PIECE_BYTES = 4 * RECORD_BYTES  # encrypted at once: OpenSSL keeps a buffer of the largest size it has seen
-
-P = TypeVar("P", bound=asyncio.Protocol)
 
 
 def accepting(
@@ -41,7 +39,9 @@ def accepting(
     return lambda: TlsLayer(protocol(), context, None, handshake_timeout_s)
 
 
-async def connect(protocol: P, host: str, port: int, context: ssl.SSLContext | None, name: str = "") -> P:
+async def connect[P: asyncio.Protocol](
+    protocol: P, host: str, port: int, context: ssl.SSLContext | None, name: str = ""
+) -> P:
     """Connect a protocol to a server, by TLS unless `context` is None. Its certificate has to be for `name`,
     or else for `host`. Raises OSError, which includes TLS errors."""
     loop = asyncio.get_running_loop()

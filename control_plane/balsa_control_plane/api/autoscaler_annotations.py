@@ -77,7 +77,7 @@ def read(name: str, text: str) -> Any:
         elif name == BEHAVIOR:
             value = _renamed(value, is_upper=False)
         return decode(node, {field: value}).object.get(field)
-    except (orjson.JSONDecodeError, DecodeError, RecursionError):
+    except orjson.JSONDecodeError, DecodeError, RecursionError:
         return None
 
 

@@ -280,7 +280,7 @@ def _decode_base64(text: str) -> str:
     compact = text.translate({10: None, 13: None}) if "\n" in text or "\r" in text else text
     try:
         binascii.a2b_base64(compact, strict_mode=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise DecodeError(f"illegal base64 data at input byte {_first_bad_byte(compact)}") from None
     return compact
 
@@ -324,7 +324,7 @@ def _parse_time(text: str) -> datetime:
             raise ValueError(text)
         zone = "+00:00" if match[3] == "Z" else match[3]
         return datetime.fromisoformat(match[1] + (match[2] or "")[:7] + zone).astimezone(UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise DecodeError(
             f'parsing time {quote(text)} as "2006-01-02T15:04:05Z07:00": cannot parse {quote(text)} as "2006"'
         ) from None

@@ -84,7 +84,7 @@ def _key_sort_order(key: str) -> tuple[int, Any]:
         return _KINDS.get(kind, len(_KINDS)), key
     try:
         return _KINDS[kind], _value_rank(orjson.loads(key[2:]))
-    except (ValueError, RecursionError):  # a client may send anything
+    except ValueError, RecursionError:  # a client may send anything
         return len(_KINDS), key
 
 

@@ -174,7 +174,7 @@ def parse_time(text: str | None) -> float | None:
         return None
     try:
         parsed = datetime.fromisoformat(text)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()
 

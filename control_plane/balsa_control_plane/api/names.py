@@ -285,7 +285,7 @@ def ip(value: str) -> Problems:
         return [_NO_IP]
     if plain != value:
         return ["must not have leading 0s"]
-    if address.version == 6 and address.ipv4_mapped is not None:
+    if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
         return ["must not be an IPv4-mapped IPv6 address"]
     return []
 

@@ -7,15 +7,13 @@ each set costs one lookup. Selectors that require no single value are kept toget
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping
-from typing import Generic, TypeVar
 
 from balsa_control_plane.api.selectors import LabelSelector
 
-V = TypeVar("V")
 _Words = tuple[str, ...]
 
 
-class SelectorTable(Generic[V]):
+class SelectorTable[V]:
     def __init__(self) -> None:
         self._namespaces: dict[str, dict[_Words, dict[_Words, dict[Hashable, tuple[LabelSelector, V]]]]] = {}
         self._places: dict[Hashable, tuple[str, _Words, _Words]] = {}

@@ -7,18 +7,14 @@ objects are the same, and take about three times the memory.
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from balsa_base.program import trimming
 from balsa_control_plane.api import native
-
-T = TypeVar("T")
 
 if native.extension:
     trimming.before_release.append(native.extension.forget_unused)
 
 
-def shared(value: T) -> T:
+def shared[T](value: T) -> T:
     """Return an equal JSON value that shares its parts with earlier ones, to save memory.
 
     From now on nobody may change any part of it, or of the argument. `copying.copied` makes a copy that may

@@ -49,7 +49,7 @@ class Acceptor:
             return
         try:
             sock, _ = listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return  # another server was quicker, or the client has given up
         except OSError as error:
             if not self._is_short:

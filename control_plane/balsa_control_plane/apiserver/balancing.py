@@ -10,7 +10,7 @@ The kernel hands a connection to whichever server asks first, and clients keep t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 BURST_REQUESTS = 20  # so many on one connection make an idle server measure its load again
 IDLE_CPU = 0.03  # servers that use less count as equally idle
@@ -20,8 +20,6 @@ _BUSY_CPU = 0.1  # a server that uses less keeps its connections
 _TOLERANCE = 1.02  # times the mean
 _OVERSHOOT = 1.3  # a server that has been busier than the mean may fall below it by this factor
 _ACTIVE_REQUESTS = 5  # a connection with fewer in an interval is not worth a TLS handshake
-
-C = TypeVar("C")
 
 
 class Load(NamedTuple):
@@ -49,7 +47,7 @@ def excess(own: Load, latest_cpu: float, others: Sequence[Load]) -> float:
     return 1 - mean / cpu if cpu > max(_BUSY_CPU, mean * _TOLERANCE) else 0.0
 
 
-def to_move(requests: Mapping[C, int], share: float, is_multiplexed: Callable[[C], bool]) -> list[C]:
+def to_move[C](requests: Mapping[C, int], share: float, is_multiplexed: Callable[[C], bool]) -> list[C]:
     """Choose connections that together made about `share` of these requests, or else the least active one.
 
     A lone client that sends one request at a time stays, since it gains nothing on another server.

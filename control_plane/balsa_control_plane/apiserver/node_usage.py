@@ -140,7 +140,7 @@ class NodeUsages:
             if known.reading.used.keys() - before.used.keys():  # a new container has no rate yet
                 await asyncio.sleep(FIRST_INTERVAL_S)
                 found = _with_new_pods(found, usage(known.reading, await _ask(node, kubelet)))
-        except (StatusError, aiohttp.ClientError, TimeoutError, ValueError, KeyError, TypeError):
+        except StatusError, aiohttp.ClientError, TimeoutError, ValueError, KeyError, TypeError:
             known.reading = None  # it is asked again the next time
             return
         known.usage = found

@@ -167,6 +167,6 @@ class StoreMonitor:
         try:
             async with asyncio.timeout(min(overload.stretched(STORE_PROBE_TIMEOUT_S), LONGEST_STORE_PROBE_S)):
                 await self._ask_store()
-        except (StoreError, TimeoutError):
+        except StoreError, TimeoutError:
             return False
         return True

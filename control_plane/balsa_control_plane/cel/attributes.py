@@ -78,7 +78,7 @@ def _path(name: str, steps: tuple[Step, ...], own: int) -> Code:
                 value = value.get()
             for key in keys:
                 value = value[key]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             return general(frame)
         frame.budget.left -= cost
         if type(value) is Unreadable:

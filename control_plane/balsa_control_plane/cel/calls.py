@@ -46,7 +46,7 @@ def _tolerant(cost: call_costs.Cost) -> call_costs.Cost:
     def known(*arguments: Any) -> int:
         try:
             return cost(*arguments)
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             return 1
 
     return known

@@ -5,15 +5,13 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from threading import Lock
-from typing import TypeVar
 
 _FRAMES = 8000
 
-T = TypeVar("T")
 _ONE_AT_A_TIME = Lock()
 
 
-def with_room(work: Callable[[], T]) -> T:
+def with_room[T](work: Callable[[], T]) -> T:
     """Run `work`, and repeat it with a higher recursion limit if the stack runs out.
 
     Raises RecursionError if it still does.

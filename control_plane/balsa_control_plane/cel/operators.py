@@ -195,7 +195,7 @@ def element(holder: Any, key: Any) -> Any:
     if isinstance(holder, dict):
         try:
             return holder[key]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             return ABSENT
     if isinstance(holder, list):
         if isinstance(key, bool) or not isinstance(key, int | float):

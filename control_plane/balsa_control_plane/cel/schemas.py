@@ -166,6 +166,6 @@ def _parse_by_format(text: str, name: str) -> Any:
                 return text if nanos is None or nanos > MAX_NS else Duration(nanos)
             case type_ if type_ == BYTES:
                 return base64.b64decode(text, validate=True)
-    except (CELError, binascii.Error):
+    except CELError, binascii.Error:
         return text
     return text

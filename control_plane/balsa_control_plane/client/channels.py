@@ -93,7 +93,7 @@ class Channel(asyncio.Protocol):
         try:
             for frame in self._reader.feed(data):
                 self._on_frame(*frame)
-        except (frames.FrameTooLarge, msgspec.DecodeError):
+        except frames.FrameTooLarge, msgspec.DecodeError:
             self.abort()
 
     def eof_received(self) -> None:

@@ -201,7 +201,7 @@ class Client:
         field_selector: str = "",
         resource_version: str = "",
         bookmarks: bool = True,
-    ) -> AsyncGenerator[WatchEvent, None]:
+    ) -> AsyncGenerator[WatchEvent]:
         """Yield watch events after `resource_version` for ever, resuming a broken or ended stream after the
         last one seen.
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from balsa_control_plane.api.meta import Object
 
@@ -22,8 +21,6 @@ SPAM_BURST = 25
 SPAM_REFILL_PER_S = 1 / 300
 _SWEEP_INTERVAL_S = 60.0
 COMBINED_PREFIX = "(combined from similar events): "
-
-V = TypeVar("V")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +53,7 @@ class _Allowance:
     at_s: float
 
 
-class _Lru(Generic[V]):
+class _Lru[V]:
     def __init__(self) -> None:
         self._entries: OrderedDict[Hashable, V] = OrderedDict()
 

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Iterator, Mapping
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from balsa_base.program import faults
@@ -34,8 +33,6 @@ DOUBT_S, LONGEST_DOUBT_S = 3.0, 30.0
 KEPT_IDLE = 2
 SPARE_S = 4.0  # further idle connections are closed after once to twice this time
 _CHANNEL_REQUESTS = 3  # a channel is opened when this many other requests are in flight
-
-_P = TypeVar("_P", Connection, channels.Channel)
 
 
 class Headers(Mapping[str, str]):
@@ -207,7 +204,7 @@ class Pool(ConnectionPool):
             if (waiter := self._next_waiter()) is not None:
                 waiter.set_exception(error)
 
-    async def _connect(self, connection: _P) -> _P:
+    async def _connect[P: (Connection, channels.Channel)](self, connection: P) -> P:
         try:
             async with self._connect_timeout.applied():
                 await (self._pings.connect(connection, self._dial) if self._pings else self._dial(connection))

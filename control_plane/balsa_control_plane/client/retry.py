@@ -52,5 +52,5 @@ def _retry_after_s(response: Response) -> float | None:
     """Return the seconds in the Retry-After header, or None. Apiservers send only whole seconds, never dates."""
     try:
         return max(0.0, float(response.headers["Retry-After"]))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None

@@ -117,6 +117,6 @@ class _WithLogin(HealthServer):
         try:
             chain = [x509.load_der_x509_certificate(each) for each in shown]
             ClientAuthorities(self._ca_file.authorities).verify(chain, time.time())
-        except (Untrusted, ValueError):
+        except Untrusted, ValueError:
             return False
         return True

@@ -30,7 +30,7 @@ class Stream(Protocol):
     status: int
     headers: Mapping[str, str]
 
-    def chunks(self) -> AsyncGenerator[bytes, None]:
+    def chunks(self) -> AsyncGenerator[bytes]:
         """Yield the body as it arrives, until the server ends it.
 
         Raises ConnectionFailed if the connection breaks.
@@ -89,7 +89,7 @@ class _HttpStream:
     def expect(self, idle_timeout_s: float) -> None:
         self._idle_timeout_s = min(self._idle_timeout_s, idle_timeout_s)
 
-    async def chunks(self) -> AsyncGenerator[bytes, None]:
+    async def chunks(self) -> AsyncGenerator[bytes]:
         while chunk := await self._next():
             yield chunk
         if not self._body.is_whole:

@@ -73,7 +73,7 @@ class Query:
         )
 
 
-async def batches(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
+async def batches(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent]]:
     """Yield watch events in batches, one for each network read, and advance `query.resource_version`."""
     backoff = Backoff(client.random, FIRST_DELAY_S, MAX_DELAY_S)
     while True:
@@ -98,7 +98,7 @@ def _passing(error: StatusError) -> bool:
     return error.code == 429 or error.code >= 500
 
 
-async def _one_stream(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
+async def _one_stream(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent]]:
     timeout_s = int(MIN_TIMEOUT_S * (1 + client.random()))
     headers = {"User-Agent": client.user_agent, "Accept": client.accept}
     if query.bookmarks:
@@ -144,7 +144,7 @@ _find_managed_fields = msgspec.json.Decoder(_Frame).decode
 def _without_managed_fields(line: bytes) -> bytes:
     try:
         found = _MANAGED_FIELDS + bytes(_find_managed_fields(line).object.metadata.managed_fields)
-    except (msgspec.MsgspecError, RecursionError):  # it has none, or `_decode` says what is wrong
+    except msgspec.MsgspecError, RecursionError:  # it has none, or `_decode` says what is wrong
         return line
     before, _, after = line.partition(found)
     is_ambiguous = not after or _MANAGED_FIELDS in after  # an object may embed another one

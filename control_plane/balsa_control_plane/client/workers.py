@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Generic, TypeVar
 
 from balsa_base.program import logs
 from balsa_control_plane.api.errors import StatusError, is_already_exists, is_conflict, is_not_found
@@ -23,10 +22,9 @@ from balsa_control_plane.client.errors import ConnectionFailed, ShutDown
 from balsa_control_plane.client.reconcile_metrics import reconciles
 from balsa_control_plane.client.workqueue import WorkQueue
 
-K = TypeVar("K", bound=Hashable)
 RequeueAfter = float | None
 """The result of a reconcile: the seconds until its key is reconciled again, or None to wait for an event."""
-Reconcile = Callable[[K], Awaitable[RequeueAfter]]
+type Reconcile[K] = Callable[[K], Awaitable[RequeueAfter]]
 OnDuty = Callable[[], Awaitable[None]]
 REST_FACTOR = 5
 MIN_REST_S, MAX_REST_S = 0.002, 1.0
@@ -37,7 +35,7 @@ MALFORMED = frozenset({400, 405, 406, 415})
 log = logs.get("workers")
 
 
-async def run_workers(
+async def run_workers[K: Hashable](
     queue: WorkQueue[K],
     reconcile: Reconcile[K],
     workers: int,
@@ -61,7 +59,7 @@ async def run_workers(
             group.create_task(work, name=f"{name} worker {number}")
 
 
-async def _worker(
+async def _worker[K: Hashable](
     queue: WorkQueue[K],
     reconcile: Reconcile[K],
     complaints: Complaints[K],
@@ -132,7 +130,7 @@ class Pace:
         return max(self._level_s - (now_s - self._measured_s) / (1 + REST_FACTOR), 0.0)
 
 
-class Complaints(Generic[K]):
+class Complaints[K: Hashable]:
     """The last error of each failing key. Its size is bounded by the keys to reconcile."""
 
     def __init__(self, name: str) -> None:

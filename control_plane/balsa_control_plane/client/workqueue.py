@@ -20,7 +20,6 @@ import itertools
 import math
 from collections import OrderedDict, deque
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 from balsa_control_plane.client import causes
 from balsa_control_plane.client.clock import Clock, SystemClock, Timer
@@ -31,10 +30,8 @@ BASE_DELAY_S = 0.005  # client-go's DefaultControllerRateLimiter
 MAX_DELAY_S = 1000.0
 _URGENT_RETRY_S = 1.0  # an urgent key that is to come back within this time stays urgent
 
-K = TypeVar("K", bound=Hashable)
 
-
-class WorkQueue(Generic[K]):
+class WorkQueue[K: Hashable]:
     def __init__(
         self,
         clock: Clock | None = None,
@@ -264,7 +261,7 @@ def _wake_first(getters: deque[asyncio.Future[None]]) -> bool:
     return False
 
 
-class _Delayed(Generic[K]):
+class _Delayed[K: Hashable]:
     """The delayed keys, in a heap by due time. Outdated entries are skipped when they reach the top."""
 
     def __init__(self) -> None:

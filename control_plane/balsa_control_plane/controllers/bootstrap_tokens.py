@@ -29,7 +29,7 @@ SIGNATURE_PREFIX = "jws-kubeconfig-"
 def value(secret: Object, key: str) -> str:
     try:
         return base64.b64decode((secret.get("data") or {}).get(key, "")).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return ""
 
 

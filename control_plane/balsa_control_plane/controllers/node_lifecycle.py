@@ -250,7 +250,7 @@ class NodeLifecycleController(Controller):
         try:
             async with self._asking_timeout.applied():
                 lease = await self._lease(meta.name_of(node))
-        except (StatusError, ConnectionFailed, TimeoutError):
+        except StatusError, ConnectionFailed, TimeoutError:
             heartbeat.since, heartbeat.answered = again_since, False
             return False
         if lease is None:

@@ -27,7 +27,7 @@ def catch_up(directory: Path) -> int | None:
             connection.settimeout(TIMEOUT_S)
             connection.connect(address)
             return None if _is_paused(connection) else int(connection.recv(32))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

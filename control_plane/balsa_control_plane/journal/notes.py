@@ -60,7 +60,7 @@ class NoteWriter:
             if self._size > MAX_FILE_BYTES or self._now_s() > self._until_s:
                 self._renew()
             self._size += os.write(self._file, _encode(note) + b"\n")
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             self._until_s = float("-inf")
 
     def close(self) -> None:
@@ -111,5 +111,5 @@ class NoteReader:
 def _parse_note(line: bytes) -> Note | None:
     try:
         return _decode(line)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return None

@@ -16,7 +16,7 @@ from contextlib import (
     contextmanager,
     suppress,
 )
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from balsa_cluster.store.changes import _Changes
 from balsa_cluster.store.client import TTL_S, Store
@@ -24,8 +24,6 @@ from balsa_cluster.store.errors import StoreError
 from balsa_cluster.store.leases import Lock
 from balsa_cluster.store.link import _inherited
 from balsa_cluster.store.messages import Change, Compare, Entry, Lease, Operation, TxnResult
-
-_T = TypeVar("_T")
 
 _starting = threading.RLock()  # guards the fields of every `_Loop`; a signal handler may take it again
 os.register_at_fork(
@@ -60,7 +58,7 @@ class _Loop:
         self._thread: _Thread | None = None
         self._users = 0
 
-    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the background event loop, and block until it has a result. If the wait is
         interrupted, as by Ctrl-C, the coroutine is cancelled and cleans up.
         """
@@ -68,7 +66,7 @@ class _Loop:
             work.close()
             raise StoreError("the connection is closed: Python is exiting")
         has_ended = threading.Event()
-        tasks: list[asyncio.Task[_T]] = []
+        tasks: list[asyncio.Task[T]] = []
 
         def start() -> None:
             tasks.append(loop.create_task(work))
@@ -85,7 +83,7 @@ class _Loop:
         return tasks[0].result()
 
     @contextmanager
-    def within(self, manager: AbstractAsyncContextManager[_T]) -> Iterator[_T]:
+    def within[T](self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Enter an asynchronous context manager on the loop's thread for the length of a blocking `with` block."""
         with self._use_loop_thread():
             stack = AsyncExitStack()

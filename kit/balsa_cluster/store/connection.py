@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, SupportsFloat, TypeVar
+from typing import Any, SupportsFloat
 
 from balsa_cluster.store.blocking import BlockingStore, _Loop
 from balsa_cluster.store.client import Store
@@ -21,7 +21,6 @@ from balsa_store.client import login
 from balsa_store.client.access import Access
 
 _File = str | os.PathLike[str] | None
-_Stack = TypeVar("_Stack", ExitStack, AsyncExitStack)
 # These are the open blocks, each with the thread or task that has opened it. No collection of garbage ends one.
 _blocks: list[tuple[Connection, object, ExitStack]] = []
 _async_blocks: list[tuple[Connection, object, AsyncExitStack]] = []
@@ -75,7 +74,9 @@ class Connection:
         if stack := self._innermost(_blocks, threading.current_thread()):
             stack.close()
 
-    def _innermost(self, blocks: list[tuple[Connection, object, _Stack]], owner: object) -> _Stack | None:
+    def _innermost[Stack: (ExitStack, AsyncExitStack)](
+        self, blocks: list[tuple[Connection, object, Stack]], owner: object
+    ) -> Stack | None:
         """Remove and return the stack of the block that this owner has opened last, or else that anybody has."""
         own = [block for block in blocks.copy() if block[0] is self]
         if not (candidates := [block for block in own if block[1] is owner] or own):

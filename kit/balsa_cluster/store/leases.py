@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import SupportsFloat, TypeVar
+from typing import SupportsFloat
 
 from balsa_cluster.store.errors import LeaseLost, StoreError, Unavailable, _translated
 from balsa_cluster.store.link import _Link
@@ -24,7 +24,6 @@ from balsa_store import client as library
 from balsa_store.client import lease as keeping
 from balsa_store.client import lock_queue, types
 
-_T = TypeVar("_T")
 _ATTEMPTS = 5  # how often a repeatable step is tried when the outcome of a write is unknown
 _RETRY_S = 0.2
 _WATCH_AFTER_S = 0.1  # a lock that is held for less costs no watch
@@ -229,7 +228,7 @@ async def _read_lock_holder(link: _Link, name: str) -> Entry | None:
     return next(map(_entry, first.kvs), None)
 
 
-async def _with_retries(send: Callable[[], Awaitable[_T]]) -> _T:
+async def _with_retries[T](send: Callable[[], Awaitable[T]]) -> T:
     for _ in range(_ATTEMPTS - 1):
         with suppress(library.OutcomeUnknown):
             return await send()

@@ -8,12 +8,11 @@ import operator
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Literal, SupportsIndex, TypeVar
+from typing import Literal, SupportsIndex
 
 from balsa_cluster.store.errors import StoreError
 from balsa_store.client import types
 
-_T = TypeVar("_T")
 Relation = Literal["=", "!=", "<", ">"]
 _POLL_S = 0.05  # between two looks at a lease from outside the event loop that renews it
 
@@ -167,7 +166,7 @@ def _lease_id(lease: Lease | int | None) -> int:
     return _int64(lease_id)
 
 
-def _listed(items: Iterable[_T], name: str) -> Iterable[_T]:
+def _listed[T](items: Iterable[T], name: str) -> Iterable[T]:
     if not isinstance(items, Iterable):
         raise TypeError(f"{name} must be a list, not {type(items).__name__}")
     return items

@@ -50,7 +50,7 @@ def _parse_json(line: bytes) -> Record | None:
             fields["stream"].encode(),
             fields.get("log", "").encode(),
         )
-    except (ValueError, KeyError, AttributeError):
+    except ValueError, KeyError, AttributeError:
         return None
     return Record(time, stream, not text.endswith(b"\n"), text.removesuffix(b"\n"))
 

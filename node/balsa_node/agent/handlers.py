@@ -64,7 +64,7 @@ class Handlers:
         try:
             async with asyncio.timeout(timeout_s + SLACK_S + (OPEN_OUTPUT_S if "exec" in action else 0)):
                 return await self._run(action, target, timeout_s)
-        except (TimeoutError, ExecTimeout):
+        except TimeoutError, ExecTimeout:
             command = quote(" ".join(action.get("exec", {}).get("command") or []))
             return Result(
                 False,
@@ -153,7 +153,7 @@ class Handlers:
             return Result(
                 False, f"timeout: health rpc did not complete within {durations.written_s(timeout_s)}"
             )
-        except (TimeoutError, ConnectionRefusedError):
+        except TimeoutError, ConnectionRefusedError:
             within = f"within {durations.written_s(timeout_s)}: context deadline exceeded"
             return Result(False, f'timeout: failed to connect service "{target.address}:{port}" {within}')
         except (OSError, ValueError) as error:

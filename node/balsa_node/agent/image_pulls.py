@@ -190,7 +190,7 @@ async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[
 async def _is_here(runtime: Runtime, wanted: Wanted) -> bool:
     try:
         found = await _image_status(runtime, wanted)
-    except (RuntimeError_, OSError):
+    except RuntimeError_, OSError:
         return False
     return found is not None and is_enough(found, wanted.policy) and not found.pulled_with
 

@@ -105,7 +105,7 @@ class Networking:
             return limits
         try:
             answer = await self._client.request("GET", "/version")
-        except (StatusError, ConnectionFailed):
+        except StatusError, ConnectionFailed:
             return limits
         if b"+balsa" in answer.body:
             return limits

@@ -44,7 +44,7 @@ def is_answer(data: bytes, query: bytes) -> bool:
         return False
     try:
         return _parse_question(data) == _parse_question(query)
-    except (Malformed, struct.error):
+    except Malformed, struct.error:
         return False
 
 

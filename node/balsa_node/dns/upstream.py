@@ -145,7 +145,7 @@ class Upstream:
                     answer = await _query_over_udp(await self._connect(server, socket.SOCK_DGRAM), query)
                 if not answer or answer[2] & wire.TRUNCATED >> 8:
                     answer = await _query_over_tcp(await self._connect(server, socket.SOCK_STREAM), query)
-        except (OSError, TimeoutError, EOFError):
+        except OSError, TimeoutError, EOFError:
             self._silent_until_s[server] = self._now_s() + SILENCE_S
             return None
         self._silent_until_s.pop(server, None)

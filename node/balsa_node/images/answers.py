@@ -118,7 +118,7 @@ def reason_of(body: bytes) -> str:
         text = "; ".join(
             ": ".join(filter(None, (each.get("code", "").lower(), each.get("message")))) for each in errors
         )
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         text = "" if b"<html" in body.lower() else body.decode(errors="replace")
     line = " ".join(text.split())[:MAX_REASON_CHARACTERS]
     return "".join(filter(str.isprintable, line))

@@ -71,7 +71,7 @@ class Containerd:
                 raise EngineFailed(
                     f"the engine at {self.path} did not answer within {TIMEOUT_S:g} s"
                 ) from error
-            except (OSError, subprocess.SubprocessError, ValueError):
+            except OSError, subprocess.SubprocessError, ValueError:
                 return None
             for name, _, digest, *_ in map(str.split, rows):
                 if name == reference:

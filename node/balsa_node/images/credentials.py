@@ -145,7 +145,7 @@ def _ask(program: str, domain: str) -> Document:
         return {_TROUBLE: f"{program} cannot be run ({why})"}
     except subprocess.CalledProcessError as error:
         return _failure(program, error)
-    except (subprocess.SubprocessError, ValueError, KeyError, TypeError):
+    except subprocess.SubprocessError, ValueError, KeyError, TypeError:
         return {}  # the helper has no credentials for this registry
     entry = {"identitytoken": secret} if name == IS_TOKEN else {"username": name, "password": secret}
     return {"auths": {domain: entry}}

@@ -42,7 +42,7 @@ def document(file: Path) -> dict[str, Any]:
     """Read a JSON file of Docker or Podman. One that cannot be read counts as empty."""
     try:
         found = json.loads(file.read_bytes())
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}
     return found if isinstance(found, dict) else {}
 
@@ -53,6 +53,6 @@ def _text(file: Path, *keys: str) -> str:
     try:
         for key in keys:
             value = value[key]
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return ""
     return value if isinstance(value, str) else ""

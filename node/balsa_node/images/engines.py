@@ -204,7 +204,7 @@ class Docker:
                     return (
                         json.loads(answer.read(MAX_ANSWER_BYTES)) if answer.status == HTTPStatus.OK else None
                     )
-        except (OSError, http.client.HTTPException, _Absent, ValueError, RecursionError):
+        except OSError, http.client.HTTPException, _Absent, ValueError, RecursionError:
             return None
 
     @contextmanager
@@ -246,7 +246,7 @@ class _Connection(http.client.HTTPConnection):
         self.sock.settimeout(self.timeout)
         try:
             self.sock.connect(str(self._path))
-        except (BlockingIOError, TimeoutError):  # it listens, and its backlog is full
+        except BlockingIOError, TimeoutError:  # it listens, and its backlog is full
             raise
         except OSError as error:
             raise _Absent(str(error)) from error

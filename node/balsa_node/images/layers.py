@@ -99,7 +99,7 @@ class Layers:
     def info(self, diff_id: str) -> Info:
         try:
             return Info(**json.loads((self.directory / f"{hex_of(diff_id)}.json").read_bytes()))
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return Info()
 
     def tidy(self) -> None:

@@ -242,7 +242,7 @@ class Tree:
             os.unlink(place)
         except FileNotFoundError:
             return
-        except (IsADirectoryError, PermissionError):
+        except IsADirectoryError, PermissionError:
             shutil.rmtree(place)
             inside = place + "/"
             self._directories = {

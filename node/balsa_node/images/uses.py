@@ -56,5 +56,5 @@ def _read(file: Path) -> tuple[str, list[str]]:
     try:
         document = json.loads(file.read_bytes())
         return str(document["directory"]), list(document["images"])
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return "", []

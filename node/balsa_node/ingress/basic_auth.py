@@ -30,7 +30,7 @@ class BasicAuth:
         scheme, _, encoded = (authorization or "").partition(" ")
         try:
             user, colon, password = base64.b64decode(encoded.strip(), validate=True).partition(b":")
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return False
         is_known = scheme.lower() == "basic" and bool(colon) and user in self.hashes
         return is_known and len(password) <= _MAX_PASSWORD_BYTES and _fits(password, self.hashes[user])

@@ -112,7 +112,7 @@ class Certificates:
         try:
             if shown := [x509.load_der_x509_certificate(each) for each in shown_by_client(connection)]:
                 demand[1].verify(shown, time.time())
-        except (Untrusted, ValueError, x509.InvalidVersion):
+        except Untrusted, ValueError, x509.InvalidVersion:
             return None
         return demand[0] if shown else None
 
@@ -166,7 +166,7 @@ def pair_of(secret: Object) -> KeyPair | None:
     data = secret.get("data") or {}
     try:
         cert, key = (base64.b64decode(data[name]) for name in ("tls.crt", "tls.key"))
-    except (KeyError, ValueError, TypeError):
+    except KeyError, ValueError, TypeError:
         return None
     return KeyPair(cert, key) if cert and key else None
 
@@ -176,7 +176,7 @@ def names_of(pair: KeyPair) -> list[str]:
     try:
         extensions = x509.load_pem_x509_certificate(pair.cert_pem).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound, x509.InvalidVersion):
+    except ValueError, x509.ExtensionNotFound, x509.InvalidVersion:
         return []
     return [each.lower() for each in names.get_values_for_type(x509.DNSName)]
 

@@ -12,7 +12,7 @@ import secrets
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from balsa_control_plane.api import patterns
@@ -24,7 +24,6 @@ from balsa_node.ingress.nginx_canary import Canary
 from balsa_node.ingress.routes import Changes, Fits, Kind, Redirect, Route
 
 FindSecret = Callable[[str, str], Object | None]
-T = TypeVar("T")
 
 _BODY_BYTES = 1 << 20
 _READ_TIMEOUT_S = 60
@@ -78,7 +77,7 @@ class _Values:
     given: Object
     ignored: list[str] = field(default_factory=list)
 
-    def strict(self, name: str, parse: Callable[[str], T], default: T) -> T:
+    def strict[T](self, name: str, parse: Callable[[str], T], default: T) -> T:
         """Parse the ingress-nginx annotation `name`, or return the default if it is missing. Raises Invalid
         if it is malformed."""
         try:
@@ -86,7 +85,7 @@ class _Values:
         except ValueError as error:
             raise Invalid(f"{NGINX_PREFIX}{name}: {error}") from None
 
-    def lenient(self, name: str, parse: Callable[[str], T], default: T) -> T:
+    def lenient[T](self, name: str, parse: Callable[[str], T], default: T) -> T:
         """Parse an annotation, and return the default for an invalid one."""
         try:
             return self.strict(name, parse, default)

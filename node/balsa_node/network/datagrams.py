@@ -11,7 +11,6 @@ import asyncio
 import socket
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Generic, TypeVar
 
 from balsa_base.program.tasks import shielded
 from balsa_base.program.ticks import IDLE_S, until_tick
@@ -76,7 +75,7 @@ class Flow(asyncio.DatagramProtocol):
     async def _connect_and_flush(self, open_: Open) -> None:
         try:
             made = await open_()
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             self.closed = True
             return
         self._transport = await open_endpoint(self, made)
@@ -85,11 +84,7 @@ class Flow(asyncio.DatagramProtocol):
         self._waiting.clear()
 
 
-K = TypeVar("K", bound=Hashable)
-F = TypeVar("F", bound=Flow)
-
-
-class Flows(Generic[K, F]):
+class Flows[K: Hashable, F: Flow]:
     def __init__(self, most: int, timeout_s: float, is_valid: Callable[[F], bool] = lambda _: True) -> None:
         self._most = most
         self._timeout_s = timeout_s

@@ -142,6 +142,6 @@ def _serve_one(client: socket.socket, holder: Holder) -> bool:
         except OSError as error:
             answer = {"error": str(error)}
         client.send(json.dumps(answer).encode())
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return False
     return True

@@ -48,7 +48,7 @@ class LoopbackNetwork:
         self._file.parent.mkdir(parents=True, exist_ok=True)
         try:
             self._addresses = json.loads(self._file.read_bytes())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             self._addresses = {}
         self._pool = AddressPool(self.pod_cidr, self._addresses.values())
 

@@ -18,14 +18,12 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from balsa_base.program.overload import stretched
 from balsa_node import linux
 from balsa_node.network.errors import HolderGone, NetworkError
 from balsa_node.network.holder import MAX_MESSAGE_BYTES, SOCKET_NAME
-
-T = TypeVar("T")
 
 MAX_VISITS = 8  # the most threads at a time
 LISTEN_BACKLOG = 1024
@@ -33,7 +31,7 @@ HOLDER_TIMEOUT_S = 10.0
 _SILENCE_MS = 200
 
 
-def _visit(path: str, work: Callable[[], T]) -> T:
+def _visit[T](path: str, work: Callable[[], T]) -> T:
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
@@ -45,7 +43,7 @@ def _visit(path: str, work: Callable[[], T]) -> T:
     return work()
 
 
-def run_in(path: str, work: Callable[[], T]) -> T:
+def run_in[T](path: str, work: Callable[[], T]) -> T:
     """Call `work` inside the network namespace at `path`; blocks for as long as it takes."""
     outcome: list[T] = []
     failure: list[BaseException] = []
@@ -70,7 +68,7 @@ class Visitor:
     def __init__(self) -> None:
         self._slots = asyncio.Semaphore(MAX_VISITS)
 
-    async def run_in(self, path: str, work: Callable[[], T]) -> T:
+    async def run_in[T](self, path: str, work: Callable[[], T]) -> T:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
 

@@ -46,7 +46,7 @@ def taken(lock: Path) -> list[TakenPort]:
     """Read from the lock file the host ports that the service proxy which holds the lock could not bind."""
     try:
         return [TakenPort(*each) for each in orjson.loads(lock.read_bytes())]
-    except (OSError, ValueError, TypeError):  # none was ever taken, or the file is just being written
+    except OSError, ValueError, TypeError:  # none was ever taken, or the file is just being written
         return []
 
 

@@ -4,14 +4,11 @@ changed. Pure."""
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
-from typing import Generic, TypeVar
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 _Owner = tuple[str, ...]
 
 
-class Merged(Generic[K, V]):
+class Merged[K: Hashable, V]:
     """A table merged from several owners. Where several want the same key, the owner that sorts first has it. Its
     size is bounded by what the owners want.
     """

@@ -44,5 +44,5 @@ def triggered_at_s(endpoint_slice: Mapping[str, Any]) -> float | None:
     text = (endpoint_slice["metadata"].get("annotations") or {}).get(TRIGGER_TIME)
     try:
         return datetime.fromisoformat(text).timestamp() if text else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

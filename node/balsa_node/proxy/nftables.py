@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import count
-from typing import TypeVar
 
 from balsa_base.program import logs
 from balsa_control_plane.api.protocols import FORWARDED, NUMBERS
@@ -34,7 +33,6 @@ from balsa_node.proxy.userspace import Userspace
 TRIAL = "balsa-trial"
 
 log = logs.get("proxy")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +151,7 @@ class Nftables:
             return dict.fromkeys((*kernel.table, *kernel.unfinished), str(error))
         return {}
 
-    async def _run_in_node_namespace(self, work: Callable[[], T]) -> T:
+    async def _run_in_node_namespace[T](self, work: Callable[[], T]) -> T:
         assert self._network.host_netns_path is not None
         return await self._visitor.run_in(self._network.host_netns_path, work)
 
@@ -258,7 +256,7 @@ async def clean_up(network: Network) -> None:
 
     try:
         await Visitor().run_in(network.host_netns_path, work)
-    except (FilterError, OSError):
+    except FilterError, OSError:
         log.debug("no nftables, and so nothing to clean up")
 
 

@@ -74,7 +74,7 @@ def reset() -> None:
         if _is_below(hard := resource.getrlimit(number)[1], wanted):
             try:
                 resource.setrlimit(number, (wanted, wanted))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 resource.setrlimit(number, (hard, hard))
         else:
             resource.setrlimit(number, (wanted, hard))

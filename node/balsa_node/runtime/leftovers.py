@@ -65,7 +65,7 @@ def end_processes(node_root: Path, but: str = "") -> bool:
 def _config_field(sandbox: Path, name: str) -> str:
     try:
         return str(json.loads((sandbox / "sandbox.json").read_bytes())["config"].get(name))
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return ""
 
 

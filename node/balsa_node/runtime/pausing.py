@@ -81,5 +81,5 @@ def _pod_of(sandbox: Path) -> str:
 def _read(path: Path) -> dict[str, Any]:
     try:
         return dict(json.loads(path.read_bytes()))
-    except (OSError, ValueError):  # it is being created or removed
+    except OSError, ValueError:  # it is being created or removed
         return {}

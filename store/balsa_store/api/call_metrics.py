@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily, Metric
 
@@ -30,7 +30,6 @@ TYPES: dict[str, str] = {
     full_name("Maintenance/Snapshot"): SERVER_STREAM,
     full_name("Election/Observe"): SERVER_STREAM,
 }
-T = TypeVar("T")
 BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # gRPC's default buckets
 LABELS = ["grpc_type", "grpc_service", "grpc_method"]
 _MAX_CLIENT_SERIES = 64  # further versions count as unknown
@@ -64,7 +63,7 @@ class Calls:
             series = kind, b"unknown"
         self._by_client[series] = self._by_client.get(series, 0) + 1
 
-    async def count(self, name: str, serve: Callable[..., Awaitable[T]], *arguments: object) -> T:
+    async def count[T](self, name: str, serve: Callable[..., Awaitable[T]], *arguments: object) -> T:
         """Await `serve`, and record the RPC `name` in the metrics: its start, its status code and its duration.
         Exceptions propagate.
         """
@@ -78,7 +77,7 @@ class Calls:
         except RequestError as error:
             code = error.code
             raise
-        except (asyncio.CancelledError, ConnectionError):
+        except asyncio.CancelledError, ConnectionError:
             code = Code.CANCELLED
             raise
         finally:

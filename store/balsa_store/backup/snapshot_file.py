@@ -117,7 +117,7 @@ def _may_be_better(old: Path, new: Path, is_new_committed: bool) -> bool:
         if not is_new_committed and last_entry(old) > last_entry(new):
             return True
         return revision(old) > revision(new)
-    except (BadSnapshot, OSError):
+    except BadSnapshot, OSError:
         return True
 
 

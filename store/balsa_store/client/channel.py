@@ -89,7 +89,7 @@ class Channel(asyncio.Protocol):
         try:
             for frame in self._reader.feed(data):
                 self._on_frame(*frame)
-        except (frames.FrameTooLarge, msgspec.DecodeError):
+        except frames.FrameTooLarge, msgspec.DecodeError:
             self.abort()
         if not self._calls and self._sent_at - self._sent_before_at > _BUSY_S:
             self._alarm.cancel()  # otherwise the timer would wake an idle process

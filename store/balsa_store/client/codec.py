@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from binascii import b2a_base64
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import orjson
@@ -285,11 +285,10 @@ class HashBody(msgspec.Struct):
     compact_revision: int = 0
 
 
-T = TypeVar("T")
 _decoders: dict[type, msgspec.json.Decoder[Any]] = {}
 
 
-def decode(kind: type[T], body: bytes) -> T:
+def decode[T](kind: type[T], body: bytes) -> T:
     decoder = _decoders.get(kind)
     if decoder is None:
         decoder = _decoders[kind] = msgspec.json.Decoder(kind, strict=False)

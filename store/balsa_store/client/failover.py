@@ -31,7 +31,7 @@ import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from itertools import count
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from balsa_base.program.deadlines import TIMER_RESOLUTION_S
 from balsa_base.program.overload import stretched
@@ -55,8 +55,7 @@ _POLL_S = 0.005  # the least wait: if this process was stalled, answers are wait
 _TICK_S = 0.25  # a waiting call looks at the clock this often
 _STALL_S = 0.5  # more lateness than this is a stall
 
-T = TypeVar("T")
-Attempt = Callable[[Endpoint, int, float, float], Awaitable[T]]
+type Attempt[T] = Callable[[Endpoint, int, float, float], Awaitable[T]]
 """One exchange with one endpoint, given how many came before it, the time and its deadline. It raises Unavailable
 when nothing can have been applied."""
 
@@ -100,7 +99,7 @@ class Failover:
         """
         return math.inf if number else now + self.silence.seconds
 
-    async def repeat(self, attempt: Attempt[T], is_write: bool = False) -> T:
+    async def repeat[T](self, attempt: Attempt[T], is_write: bool = False) -> T:
         """Make an idempotent store call, and repeat it at other endpoints while it fails or goes unanswered."""
         loop = asyncio.get_running_loop()
         now = loop.time()
@@ -122,7 +121,7 @@ class Failover:
         race = _Race(self, attempt, is_write, now, timeout_s, attempt_s)
         return await race.run(first, _Sent(endpoint, now, now + attempt_s))
 
-    async def once(self, attempt: Attempt[T], is_brief: bool = False) -> T:
+    async def once[T](self, attempt: Attempt[T], is_brief: bool = False) -> T:
         """Make a store call that is not idempotent: retry it only if it was certainly not applied. With
         `is_brief`, an attempt at a silent member times out early, if there is another member."""
         loop = asyncio.get_running_loop()
@@ -204,7 +203,7 @@ class _Sent(NamedTuple):
     limit: float
 
 
-class _Race(Generic[T]):
+class _Race[T]:
     """The attempts of one call, of which the first answer counts."""
 
     def __init__(

@@ -61,7 +61,7 @@ class LeaseKeeper:
             try:
                 async with asyncio.timeout(self._valid_until - asked_at):
                     self._ttl_s = float(await self._keep_alive(self.id))
-            except (LeaseNotFound, TimeoutError):
+            except LeaseNotFound, TimeoutError:
                 break
             except StoreError:
                 await asyncio.sleep(min(RETRY_S, self._ttl_s / 10, self._valid_until - now()))

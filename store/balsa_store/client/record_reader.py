@@ -10,7 +10,6 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import msgspec
 
@@ -21,7 +20,6 @@ from balsa_store.client.errors import StoreError
 from balsa_store.mvcc.errors import Code
 
 TIMEOUT_S = 2.0
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,10 +97,10 @@ async def live(client: StoreClient, timeout_s: float = TIMEOUT_S) -> live_client
     return live_clients.merged(answers.values(), failures)
 
 
-async def _ask_all(
-    client: StoreClient, ask: Callable[[str], Awaitable[_T]]
-) -> tuple[dict[str, _T], dict[str, str]]:
-    answers: dict[str, _T] = {}
+async def _ask_all[T](
+    client: StoreClient, ask: Callable[[str], Awaitable[T]]
+) -> tuple[dict[str, T], dict[str, str]]:
+    answers: dict[str, T] = {}
     failures: dict[str, str] = {}
     outcomes = await asyncio.gather(*map(ask, client.endpoints), return_exceptions=True)
     for url, outcome in zip(client.endpoints, outcomes, strict=True):
@@ -117,9 +115,9 @@ async def _ask_all(
     return answers, failures
 
 
-async def _ask(
-    client: StoreClient, url: str, path: str, request: object, kind: type[_T], timeout_s: float
-) -> _T:
+async def _ask[T](
+    client: StoreClient, url: str, path: str, request: object, kind: type[T], timeout_s: float
+) -> T:
     body = await client.post(url, path, msgspec.to_builtins(request), timeout_s)
     try:
         return msgspec.msgpack.decode(body, type=kind)

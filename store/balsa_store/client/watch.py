@@ -127,7 +127,7 @@ class Watch:
                 self._drop_stream()
                 self._progress_answer_s = min(2 * self._progress_answer_s, _LONGEST_PROGRESS_ANSWER_S)
                 continue
-            except (Unavailable, ConnectFailed, ConnectionClosed):
+            except Unavailable, ConnectFailed, ConnectionClosed:
                 await self._fail_over()
                 continue
             except StoreError:

@@ -242,7 +242,7 @@ async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:
     """Start the Raft engine, and close the sockets if that fails. Raises StorageError, OSError."""
     try:
         await engine.start()
-    except (StorageError, OSError):
+    except StorageError, OSError:
         for sock in sockets:
             sock.close()
         raise

@@ -20,7 +20,7 @@ from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from sys import hash_info
-from typing import TypeVar, cast
+from typing import cast
 
 import msgspec
 from sortedcontainers import SortedList
@@ -47,7 +47,6 @@ class _History(msgspec.Struct, gc=False):
 
 
 _Entry = KeptRecord | _History
-_E = TypeVar("_E", bound=_Entry)
 
 
 class KeyIndex:
@@ -244,7 +243,7 @@ class KeyIndex:
         elif entry is not None and entry.mod_revision == record.mod_revision:
             self._set_entry(record.key, record)
 
-    def _set_entry(self, live_key: bytes, entry: _E) -> _E:
+    def _set_entry[E: _Entry](self, live_key: bytes, entry: E) -> E:
         self._shards[hash(live_key) >> _SHIFT & _MASK][live_key] = entry
         self._live.replace(live_key, entry)
         return entry

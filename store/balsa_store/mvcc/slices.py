@@ -10,36 +10,34 @@ from bisect import bisect_right
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import accumulate, islice
-from typing import Any, TypeVar
+from typing import Any
 
 SLICE_KEYS = 1000  # any kind of work on this many keys takes a few milliseconds
 
-_T = TypeVar("_T")
-_R = TypeVar("_R")
-Steps = Generator[None, None, _T]
+type Steps[T] = Generator[None, None, T]
 
 
-def finished(work: Steps[_T]) -> _T:
+def finished[T](work: Steps[T]) -> T:
     """Run a generator that works in steps to its end without pausing, and return its result."""
     while True:
         try:
             next(work)
         except StopIteration as end:
-            result: _T = end.value
+            result: T = end.value
             return result
 
 
-def listing(items: Iterable[_T]) -> Steps[list[_T]]:
+def listing[T](items: Iterable[T]) -> Steps[list[T]]:
     """Collect items into a list, yielding between slices. Nothing may change the items meanwhile."""
     iterator = iter(items)
-    listed = list[_T]()
+    listed = list[T]()
     while part := list(islice(iterator, SLICE_KEYS)):
         listed += part
         yield
     return listed
 
 
-def mapping(convert: Callable[[Sequence[_T]], list[_R]], items: Sequence[_T]) -> Steps[list[_R]]:
+def mapping[T, R](convert: Callable[[Sequence[T]], list[R]], items: Sequence[T]) -> Steps[list[R]]:
     """Apply `convert` to the items a slice at a time, yielding in between, and return all results in one list."""
     converted = convert(items[:SLICE_KEYS])
     for start in range(SLICE_KEYS, len(items), SLICE_KEYS):
@@ -58,13 +56,13 @@ def within(sizes: Sequence[int], limit: int) -> Iterator[slice]:
         start = stop
 
 
-def sorting(items: Sequence[_T], key: Callable[[_T], Any], reverse: bool = False) -> Steps[list[_T]]:
+def sorting[T](items: Sequence[T], key: Callable[[T], Any], reverse: bool = False) -> Steps[list[T]]:
     """Sort items stably, as `sorted` does, yielding between slices of the work."""
     runs = yield from mapping(lambda part: [sorted(part, key=key, reverse=reverse)], items)
     if len(runs) == 1:
         return runs[0]
     merged = merge(*runs, key=key, reverse=reverse)
-    result: list[_T] = []
+    result: list[T] = []
     while len(result) < len(items):
         yield
         result += islice(merged, SLICE_KEYS)

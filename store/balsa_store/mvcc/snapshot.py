@@ -17,7 +17,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import force_setattr
@@ -140,7 +140,6 @@ def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
         yield []  # The keys that were scanned for nothing are a step of their own.
 
 
-T = TypeVar("T")
 finished = slices.finished
 
 

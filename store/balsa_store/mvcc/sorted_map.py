@@ -10,18 +10,15 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from typing import Generic, TypeVar
 
-_T = TypeVar("_T")
-_V = TypeVar("_V")
 _LEAF_KEYS = 512  # A leaf is split at twice this size, and joined with a neighbour below half of it.
 
 
-class SortedMap(Generic[_V]):
+class SortedMap[V]:
     def __init__(self, leaf_keys: int = _LEAF_KEYS) -> None:
         self._leaf_keys = leaf_keys
         self._keys: list[list[bytes]] = [[]]
-        self._values: list[list[_V]] = [[]]
+        self._values: list[list[V]] = [[]]
         self._bounds: list[
             bytes
         ] = []  # Bound n is at least every key of leaf n, and below those of leaf n + 1.
@@ -45,12 +42,12 @@ class SortedMap(Generic[_V]):
     def first_keys(self, key: bytes, end: bytes | None, limit: int) -> list[bytes]:
         return self._first(self._keys, key, end, limit)
 
-    def first_values(self, key: bytes, end: bytes | None, limit: int) -> list[_V]:
+    def first_values(self, key: bytes, end: bytes | None, limit: int) -> list[V]:
         return self._first(self._values, key, end, limit)
 
     # -- writing --
 
-    def add(self, key: bytes, value: _V) -> None:
+    def add(self, key: bytes, value: V) -> None:
         """Add a key that the map does not have."""
         leaf = bisect_left(self._bounds, key)
         keys = self._keys[leaf]
@@ -61,7 +58,7 @@ class SortedMap(Generic[_V]):
         if len(keys) >= 2 * self._leaf_keys:
             self._split(leaf)
 
-    def add_sorted(self, keys: list[bytes], values: list[_V]) -> None:
+    def add_sorted(self, keys: list[bytes], values: list[V]) -> None:
         """Add sorted keys that the map does not have. Those that become neighbours are inserted together."""
         start = 0
         while start < len(keys):
@@ -85,7 +82,7 @@ class SortedMap(Generic[_V]):
             start = stop
         self._size += len(keys)
 
-    def replace(self, key: bytes, value: _V) -> None:
+    def replace(self, key: bytes, value: V) -> None:
         """Replace the value of a key that the map has."""
         leaf = bisect_left(self._bounds, key)
         self._values[leaf][bisect_left(self._keys[leaf], key)] = value
@@ -120,8 +117,8 @@ class SortedMap(Generic[_V]):
         for leaf in range(first, last + 1):
             yield leaf, start if leaf == first else 0, stop if leaf == last else len(self._keys[leaf])
 
-    def _first(self, leaves: list[list[_T]], key: bytes, end: bytes | None, limit: int) -> list[_T]:
-        items: list[_T] = []
+    def _first[T](self, leaves: list[list[T]], key: bytes, end: bytes | None, limit: int) -> list[T]:
+        items: list[T] = []
         for leaf, start, stop in self._spans(key, end):
             items += leaves[leaf][start : min(stop, start + limit - len(items))]
             if len(items) == limit:

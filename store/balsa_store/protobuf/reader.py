@@ -6,7 +6,7 @@ Unknown fields are skipped, as protobuf wants it; what contradicts the table or 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -15,7 +15,6 @@ from balsa_store.mvcc.txn import MAX_NESTING
 
 MAX_DEPTH = 2 * (MAX_NESTING + 1)  # of nested messages; a transaction in a transaction costs two
 
-T = TypeVar("T", bound=msgspec.Struct)
 Reader = Callable[[Any, int], Any]  # (wire value, depth) → value
 
 
@@ -97,7 +96,7 @@ def _table(kind: type[msgspec.Struct]) -> dict[int, Field]:
     return table
 
 
-def read(kind: type[T], data: bytes, depth: int = 0) -> T:
+def read[T: msgspec.Struct](kind: type[T], data: bytes, depth: int = 0) -> T:
     """Decode a message of this kind. Raises Malformed."""
     if depth > MAX_DEPTH:
         raise Malformed("nested too deeply")

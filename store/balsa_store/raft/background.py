@@ -20,7 +20,7 @@ import errno
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack, suppress
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from balsa_base.program import logs
 from balsa_base.program.tasks import shielded
@@ -50,8 +50,6 @@ _SLICE_BYTES = 4 * 1024 * 1024
 _NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _NO_MORE = object()
 _log = logs.get("store.raft")
-
-_T = TypeVar("_T")
 
 
 @runtime_checkable
@@ -230,7 +228,7 @@ class Background:
             await asyncio.sleep(REMOVAL_PAUSE_S)
 
 
-async def _in_thread(function: Callable[..., _T], *arguments: Any) -> _T:
+async def _in_thread[T](function: Callable[..., T], *arguments: Any) -> T:
     """Call a function in a thread. A cancelled caller still waits for it, so that no file is closed under it."""
     call = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
     try:

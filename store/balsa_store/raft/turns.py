@@ -22,7 +22,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from balsa_base.program import logs
 from balsa_store.raft.config import RaftConfig
@@ -43,8 +42,6 @@ GATHER_ROUNDS = 8
 most: its messages and its sync cost the same for few proposals as for many."""
 
 _log = logs.get("store.raft")
-
-T = TypeVar("T")
 
 
 class Turns:
@@ -101,7 +98,7 @@ class Turns:
         self._waiting.append(future)
         await future
 
-    async def between(self, work: Callable[[], T]) -> T:
+    async def between[T](self, work: Callable[[], T]) -> T:
         """Return `work()`, called between two passes of the Raft loop. Raises Stopped if the loop has ended."""
         while self._busy or self._ended:
             await self.next()

@@ -20,7 +20,7 @@ from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from balsa_store.auth import errors as e
 from balsa_store.auth import messages as m
@@ -33,8 +33,6 @@ from balsa_store.state.machine import StoreMachine
 MAX_PASSWORD_CHECKS = 2  # this many run at a time, since each takes 16 MiB and 50 ms of a core
 MAX_ATTEMPTS = 3  # for a command that changes of users or roles keep overtaking
 _UNMATCHABLE_HASH = b"*"  # an empty hash would mean a user who was created without a password
-
-T = TypeVar("T")
 
 
 class TokenKeeper:
@@ -227,7 +225,7 @@ class AuthService:
             raise e.PermissionNotGiven
         return await self.change(m.RoleGrantPermission(name, permission))
 
-    async def _hashing(self, work: Callable[..., T], password: str, *more: bytes) -> T:
+    async def _hashing[T](self, work: Callable[..., T], password: str, *more: bytes) -> T:
         """Run a password's hash or check in a thread, since it would block the loop. Only a few run at once."""
         async with self._service.password_checks:
             return await asyncio.to_thread(work, password, *more)

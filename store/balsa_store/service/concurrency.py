@@ -106,7 +106,7 @@ class Concurrency:
             raise NoElectionLeader("election: no leader")
         return oldest.kvs[0]
 
-    async def observe(self, name: bytes, wants_leader: bool = False) -> AsyncGenerator[Record, None]:
+    async def observe(self, name: bytes, wants_leader: bool = False) -> AsyncGenerator[Record]:
         """Yield an election's current leader key, then each new leader and each value that it proclaims."""
         if wants_leader:
             await require_leader_after_election(self._service)

@@ -28,7 +28,7 @@ async def renewals(
     has_ended: Callable[[], bool],
     wake: asyncio.Event,
     wants_leader: bool,
-) -> AsyncGenerator[list[LeaseResult], None]:
+) -> AsyncGenerator[list[LeaseResult]]:
     """Renew the leases of a LeaseKeepAlive stream, and yield the results in batches, in the order of the requests.
     `take` returns the next lease ID that has arrived, if any, and the transport sets `wake` when there is news.
     Raises RequestError.

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from balsa_base.program.ticks import until_tick
 from balsa_store.errors import NoLeader
@@ -17,8 +16,6 @@ from balsa_store.service.service import StoreService
 LEADER_CHECK_S = 1.0  # at every other heartbeat of an idle store
 LEADERLESS_S = 3.0
 _ELECTION_POLL_S = 0.02
-
-_T = TypeVar("_T")
 
 
 async def require_leader_after_election(service: StoreService) -> None:
@@ -75,7 +72,7 @@ class LeaderCheck:
         if self._has_failed:
             raise NoLeader
 
-    async def unless_failed(self, work: Awaitable[_T]) -> _T:
+    async def unless_failed[T](self, work: Awaitable[T]) -> T:
         """Return the result of `work`, or cancel it and raise NoLeader if the check fails first."""
         try:
             async with asyncio.timeout(None) as self._work:

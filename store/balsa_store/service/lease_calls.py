@@ -76,7 +76,7 @@ async def renew_together(service: Proposer, ids: list[int]) -> list[LeaseResult]
         covered = service.leases.covered()
     try:
         results: list[LeaseResult] = await service.propose(c.RenewLeases(ids), attempts=1)
-    except (UserEmpty, RequestTooLarge):
+    except UserEmpty, RequestTooLarge:
         return None
     renewed = [result.id for result in results if result.ttl_s]
     covered.update(renewed)

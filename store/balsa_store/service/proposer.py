@@ -17,7 +17,7 @@ from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from balsa_base.program.histogram import Histogram, exponential
 from balsa_store.auth.errors import OldRevision, UserEmpty
@@ -48,7 +48,6 @@ _RELEASE_PAUSE_S = 0.002
 _CACHED_CERTIFICATES = 256
 _LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
 
-_T = TypeVar("_T")
 Check = Callable[[], object]  # raises AuthError if the caller lacks a permission
 
 
@@ -182,7 +181,7 @@ class Proposer:
             has_writers = self.counters.proposals_pending or self.machine.store.revision > first_revision
             await asyncio.sleep(_RELEASE_PAUSE_S if more and has_writers else 0)
 
-    async def paced(self, work: Steps[_T]) -> _T:
+    async def paced[T](self, work: Steps[T]) -> T:
         """Run a generator to its end and return its result, letting other tasks run between its steps. The first
         step runs at once; after that all callers take turns, one step in each iteration of the event loop.
         """
@@ -194,7 +193,7 @@ class Proposer:
                         await asyncio.sleep(0)
                         next(work)
             except StopIteration as end:
-                result: _T = end.value
+                result: T = end.value
                 return result
 
     async def between_entries(self) -> None:

@@ -78,6 +78,6 @@ class WatchAdmission:
         try:
             async with asyncio.timeout(timeout_s):
                 await self._service.linearize()
-        except (TimeoutError, RequestError):
+        except TimeoutError, RequestError:
             return False
         return True

@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol, TypeAlias, cast
+from typing import Any, Protocol, cast
 
 import msgspec
 
@@ -32,7 +32,7 @@ from balsa_store.traffic.recorder import Recorder, encoded
 from balsa_store.watch.stream import WatchResponse
 
 # This stands for the class of that name in `watches`, which imports this module.
-ClientWatches: TypeAlias = Any
+type ClientWatches = Any
 
 MAX_LEASE_OWNERS = 20_000
 _SLOW_READ_S = 0.05  # A read that takes this long is recorded under any load.

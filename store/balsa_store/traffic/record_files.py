@@ -153,7 +153,7 @@ class RecordFiles:
         try:
             data = self._path(first_stamp).read_bytes()
             magic, version, previous = _SEGMENT.unpack_from(data)
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return 0, [], 0, 0
         if (magic, version) != (_MAGIC, VERSION):
             return 0, [], 0, len(data)

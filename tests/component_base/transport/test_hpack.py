@@ -54,7 +54,7 @@ def test_whatever_comes(blocks: list[bytes]) -> None:
 def _theirs(decoder: Decoder, block: bytes) -> list[tuple[bytes, bytes]] | None:
     try:
         return [(bytes(name), bytes(value)) for name, value in decoder.decode(block, raw=True)]
-    except (HPACKError, IndexError):
+    except HPACKError, IndexError:
         return None
 
 

@@ -29,7 +29,7 @@ class Stream:
     status: int = 200
     headers: Mapping[str, str] = field(default_factory=dict)
 
-    async def chunks(self) -> AsyncGenerator[bytes, None]:
+    async def chunks(self) -> AsyncGenerator[bytes]:
         while True:
             item = await self.queue.get()
             if item is None:

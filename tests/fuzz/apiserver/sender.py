@@ -113,6 +113,6 @@ def _verify(mutant: Mutant, status: int, body: bytes) -> str:
     try:
         document = orjson.loads(body)
         ok = document["kind"] == "Status" and document["code"] == status and document["message"]
-    except (orjson.JSONDecodeError, KeyError, TypeError):
+    except orjson.JSONDecodeError, KeyError, TypeError:
         ok = False
     return "" if ok else f"{status} without a Status: {body[:300]!r}"

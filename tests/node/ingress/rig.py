@@ -77,7 +77,7 @@ class Rig:
             self._talking.add(task)
             try:
                 await talk(reader, writer)
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 pass
             finally:
                 writer.close()

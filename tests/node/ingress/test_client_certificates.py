@@ -84,7 +84,7 @@ class Gateways(World):
                 self.session, self.resumed = connection.session, connection.session_reused
                 connection.sendall(f"GET / HTTP/1.1\r\nHost: {host or name}\r\n\r\n".encode())
                 return connection.recv(12)[9:].decode() or "closed"
-        except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+        except ssl.SSLError, ConnectionResetError, BrokenPipeError:
             return "closed"
 
     def shakes_hands(self, context: ssl.SSLContext, name: str) -> bool:

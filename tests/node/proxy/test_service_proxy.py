@@ -96,7 +96,7 @@ async def ask(address: str, port: int) -> str:
     """Empty when nobody listens."""
     try:
         reader, writer = await asyncio.open_connection(address, port)
-    except (ConnectionRefusedError, ConnectionResetError):  # it stops listening just now
+    except ConnectionRefusedError, ConnectionResetError:  # it stops listening just now
         return ""
     try:
         return (await reader.read()).decode()

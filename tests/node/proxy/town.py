@@ -7,7 +7,7 @@ import socket
 import threading
 from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from balsa_node.network.fabric import Fabric
 from balsa_node.network.interface import PodNetwork
@@ -19,7 +19,6 @@ from balsa_node.proxy.rules import Listener, Rule, Where, for_service
 from balsa_node.proxy.userspace import Userspace
 from tests.support.waiting import stretched
 
-T = TypeVar("T")
 PORT = 8080
 TIMEOUT_S = 5.0
 SILENCE_S = 0.3
@@ -58,7 +57,7 @@ class Town:
         self._tables: list[dict[Listener, Rule]] = [{}, {}]
         self.run(self._start())
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(60)
 
     def close(self) -> None:
@@ -174,7 +173,7 @@ def ask_tcp(address: str, port: int) -> str:
     try:
         with socket.create_connection((address, port), timeout=stretched(TIMEOUT_S)) as connection:
             return connection.recv(100).decode() or REFUSED
-    except (ConnectionRefusedError, ConnectionResetError):
+    except ConnectionRefusedError, ConnectionResetError:
         return REFUSED
 
 

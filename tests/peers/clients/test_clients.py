@@ -69,7 +69,7 @@ def _create_after(cluster: Cluster, namespace: str) -> bool:
     client = Client(cluster.kubeconfig)
     try:
         client.of("v1", "configmaps", "ConfigMap", namespace).create({"metadata": {"name": "after"}})
-    except (OSError, ApiError):
+    except OSError, ApiError:
         return False
     finally:
         client.close()

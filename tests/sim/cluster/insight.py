@@ -5,11 +5,8 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from tests.sim.cluster.process import Process, now
-
-_T = TypeVar("_T")
 
 
 def before(owner: object, name: str, observe: Callable[..., object]) -> None:
@@ -32,12 +29,12 @@ def tell(observe: Callable[..., object], *args) -> None:
         logging.exception("a rule has failed")
 
 
-class Instances(Generic[_T]):
+class Instances[T]:
     """The latest instance of a class in each process."""
 
-    def __init__(self, kind: type[_T]) -> None:
-        self._latest: dict[Process, _T] = {}
+    def __init__(self, kind: type[T]) -> None:
+        self._latest: dict[Process, T] = {}
         before(kind, "__init__", lambda made, *_: self._latest.update({now.process: made}))
 
-    def living(self) -> dict[str, _T]:
+    def living(self) -> dict[str, T]:
         return {process.name: each for process, each in self._latest.items() if not process.is_dead}

@@ -64,7 +64,7 @@ class Member:
                     return
                 else:
                     writer.write(reply)
-        except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+        except asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError:
             pass
         finally:
             writer.close()

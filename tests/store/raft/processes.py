@@ -83,7 +83,7 @@ class Processes:
             for name in self.running:
                 try:
                     status = await self.ask(name, "status", timeout_s=0.5)
-                except (OSError, EOFError):
+                except OSError, EOFError:
                     continue
                 if status["role"] == "leader":
                     leaders[status["term"]] = name
@@ -114,7 +114,7 @@ class Writer:
             self.attempted.append(command)
             try:
                 await self.processes.ask(member, "put", command=command)
-            except (OSError, EOFError, Failed):
+            except OSError, EOFError, Failed:
                 member = names[(names.index(member) + 1) % len(names)]
                 await asyncio.sleep(0.005)
             else:

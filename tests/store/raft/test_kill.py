@@ -53,7 +53,7 @@ async def dump(processes: Processes, name: str) -> list[str]:
         try:
             held: list[str] = await processes.ask(name, "dump", timeout_s=20)
             return held
-        except (OSError, EOFError, Failed):
+        except OSError, EOFError, Failed:
             if time.monotonic() > end:
                 raise
             await asyncio.sleep(0.05)

@@ -119,7 +119,7 @@ async def test_users_outlive_a_restart_and_tokens_are_asked_for_again(tls: TlsFi
         async def answers() -> bool:
             try:
                 return "message" in await gateway.post("/v3/kv/put", put)
-            except (OSError, IndexError):
+            except OSError, IndexError:
                 return False
 
         await eventually(answers)

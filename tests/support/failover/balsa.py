@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from balsa_certs import ca
@@ -40,7 +40,6 @@ _SERVE = (
 
 Begins = Callable[[], object]
 Fault = Callable[[Begins], None]
-T = TypeVar("T")
 
 
 class Balsa:
@@ -187,7 +186,7 @@ class Balsa:
             return False
 
 
-def until(found: Callable[[], T | None]) -> T:
+def until[T](found: Callable[[], T | None]) -> T:
     deadline_s = time.monotonic() + TIMEOUT_S
     while not (value := found()):
         assert time.monotonic() < deadline_s, f"{found} has not come true within {TIMEOUT_S:.0f} s"

@@ -117,7 +117,7 @@ class _Client:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 return await exchange(await self._connected())
-        except (ConnectionLost, ConnectionClosed, ConnectionResetError):
+        except ConnectionLost, ConnectionClosed, ConnectionResetError:
             self.tally.failures.append(Failure(self._where, "connection lost", self._connected_s))
         except OSError as error:
             self.tally.failures.append(Failure(self._where, type(error).__name__))

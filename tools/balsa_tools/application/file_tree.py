@@ -187,7 +187,7 @@ class FileTree:
             if self.is_remote(folder):
                 kind = self._file_system(folder)
                 self._start_polling(folder, f"{folder} is on {kind}, which does not report every edit")
-        except (FileNotFoundError, NotADirectoryError, PermissionError):
+        except FileNotFoundError, NotADirectoryError, PermissionError:
             self._polled.add(folder)
         except OSError as error:
             limit = _LIMITS.get(error.errno or 0)

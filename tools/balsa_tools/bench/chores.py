@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from balsa_base.program.overload import Deadline
 from balsa_tools.bench.connection import EXPIRED_CODES, REQUEST_TIMEOUT_S, Client, Failed, Server
@@ -15,11 +15,8 @@ WORKERS = 16
 # These HTTP and gRPC codes are retried; 0 means that there was no answer.
 TRANSIENT_CODES = (0, 429, 500, 502, 503, 504, 2, 4, 14)
 
-T = TypeVar("T")
-C = TypeVar("C", bound=Client[Any])
 
-
-async def retried(client: Client[Any], send: Callable[[], Awaitable[T]]) -> T:
+async def retried[T](client: Client[Any], send: Callable[[], Awaitable[T]]) -> T:
     """Call `send` and return its result, retrying for a while after transient failures, and once with a new
     token if that has expired. Raises Failed."""
     deadline, renew = Deadline(RETRY_S), client.server.renew_token
@@ -35,7 +32,7 @@ async def retried(client: Client[Any], send: Callable[[], Awaitable[T]]) -> T:
         await asyncio.sleep(RETRY_INTERVAL_S)
 
 
-async def for_each(
+async def for_each[C: Client[Any], T](
     kind: type[C],
     server: Server,
     items: Iterable[T],

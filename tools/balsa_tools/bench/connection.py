@@ -12,7 +12,7 @@ import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import ClassVar, Generic, Self, TypeVar, cast
+from typing import ClassVar, Self, cast
 from urllib.parse import urlsplit
 
 from balsa_base.transport import tls_layer
@@ -116,10 +116,7 @@ class Connection(asyncio.Protocol):
             self.abort(Failed(TIMEOUT, f"no answer within {self._timeout_s:.2g} s"))
 
 
-C = TypeVar("C", bound=Connection)
-
-
-class Client(Generic[C]):
+class Client[C: Connection]:
     """A client with one connection at a time. `index` spreads clients over the server's URLs."""
 
     ALPN: ClassVar[str]

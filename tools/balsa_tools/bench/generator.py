@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 from time import monotonic
-from typing import Any, Generic, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from balsa_tools.bench.connection import EXPIRED_CODES, Client, Failed
 from balsa_tools.bench.division import Part
@@ -28,10 +28,8 @@ THROTTLED_S = 1.0  # after 429 Too Many Requests: the least that an API server's
 STOP_GRACE_S = 1.0  # for the requests that are under way when a run is interrupted
 _MAX_LOGINS = 2  # for one request; the first new token may be another client's, and older than the restart
 
-C = TypeVar("C", bound=Client[Any])
 
-
-class Load(Generic[C]):
+class Load[C: Client[Any]]:
     """What the clients of one workload do. Entering prepares it; then it can be measured any number of times."""
 
     unit = "requests"
@@ -288,5 +286,5 @@ def _run_queue_s() -> float:
     """Return how long this thread has waited for a core, as far as the kernel counts that."""
     try:
         return int(Path("/proc/thread-self/schedstat").read_text().split()[1]) / 1e9
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         return 0.0

@@ -82,7 +82,7 @@ class GrpcConnection(Connection, Http2Endpoint):
     def data_received(self, data: bytes) -> None:
         try:
             self._read(data)
-        except (h2.Http2Error, ValueError):
+        except h2.Http2Error, ValueError:
             self.abort(Failed("malformed answer", "the server does not speak gRPC"))
         except Failed as error:
             self.abort(error)

@@ -30,7 +30,7 @@ class HttpConnection(Connection):
     def data_received(self, data: bytes) -> None:
         try:
             self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             self.abort(Failed("malformed answer", "the server does not speak HTTP/1.1"))
 
     def on_body(self, data: bytes) -> None:

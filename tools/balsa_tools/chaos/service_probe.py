@@ -115,7 +115,7 @@ class _Probe:
         try:
             async with asyncio.timeout(self._check.timeout_s / 2):
                 return not await self._get_over_http(target)
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             return False
 
     async def _get_over_http(self, target: Target) -> str:

@@ -179,5 +179,5 @@ def _kill_and_reap(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)  # the server has nothing to save
         os.waitpid(pid, 0)
-    except (ProcessLookupError, ChildProcessError):
+    except ProcessLookupError, ChildProcessError:
         return

@@ -48,7 +48,7 @@ def check(
     try:
         host = description.describe()
         _warn(_of_noexec(home), progress)
-    except (ClusterError, OSError):  # a machine that is short of something; the start says of what
+    except ClusterError, OSError:  # a machine that is short of something; the start says of what
         return
     if chosen.get(STRICT.key, STRICT.get(stored) if stored else OFF) == ON:
         _warn(_of_cgroups(home), progress)

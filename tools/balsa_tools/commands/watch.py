@@ -53,7 +53,7 @@ def follow(args: Namespace, file: Path, up: _Up, *, must_ask: bool) -> int:
     with closing(Edits()) as edits, closing(_Watch(args, file, up, edits, must_ask)) as watch:
         try:
             watch.run()
-        except (KeyboardInterrupt, Interrupted):
+        except KeyboardInterrupt, Interrupted:
             say("\nno longer watching" + ("; the cluster keeps running" if watch.home.is_running() else ""))
     return 0
 
@@ -137,7 +137,7 @@ class _Watch:
         while True:
             try:
                 self._round(changed, saved_s)
-            except (Superseded, _NothingBuilt):
+            except Superseded, _NothingBuilt:
                 pass
             except Interrupted:
                 raise

@@ -11,7 +11,7 @@ import re
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 import yaml
@@ -27,8 +27,6 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.lifecycle import builds
 from balsa_tools.dashboard import past, undo
 from balsa_tools.past import revert
-
-T = TypeVar("T")
 
 _MAX_KEPT = 32  # proposals and undos; the oldest is forgotten
 _MAX_ATTEMPTS = 5  # a write is retried this often while a controller changes the status
@@ -269,7 +267,7 @@ def _store_under_new_id(kept: dict[str, Any], value: object) -> str:
     return id_
 
 
-def _look_up_change(kept: Mapping[str, T], id_: str) -> T:
+def _look_up_change[T](kept: Mapping[str, T], id_: str) -> T:
     if id_ not in kept:
         raise ClusterError("this change is not known any more; begin it again")
     return kept[id_]

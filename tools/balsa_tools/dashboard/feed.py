@@ -23,7 +23,7 @@ ROWS_A_MESSAGE = 2000
 INTERVAL_S = 0.05  # between messages: a page draws no faster
 
 
-async def messages(board: Board, hello: Mapping[str, Any]) -> AsyncGenerator[bytes, None]:
+async def messages(board: Board, hello: Mapping[str, Any]) -> AsyncGenerator[bytes]:
     """Yield the WebSocket messages for an open dashboard page without end: the current state first, then
     changes. Use it with `contextlib.aclosing`."""
     page = board.open()

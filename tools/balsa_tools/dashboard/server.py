@@ -27,7 +27,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 import orjson
@@ -73,7 +73,6 @@ FIRST_MESSAGE_TIMEOUT_S = 10.0
 HEARTBEAT_S = 20.0
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-_Part = TypeVar("_Part")
 
 
 @dataclass(slots=True)
@@ -197,7 +196,7 @@ class Server:
         try:
             first = orjson.loads(await socket.receive_str(timeout=FIRST_MESSAGE_TIMEOUT_S))
             self._require_session(request, str(first["key"]))
-        except (ValueError, TypeError, KeyError, TimeoutError, web.HTTPUnauthorized):
+        except ValueError, TypeError, KeyError, TimeoutError, web.HTTPUnauthorized:
             await socket.close(code=aiohttp.WSCloseCode.POLICY_VIOLATION, message=b"login")
             return socket, {}
         return socket, first
@@ -362,7 +361,7 @@ class Server:
         return _json_response(await asyncio.to_thread(answer, await _read_json_object(request)))
 
 
-def _of_api(part: _Part | None) -> _Part:
+def _of_api[Part](part: Part | None) -> Part:
     """Return `part`, or raise ClusterError if it is None because the cluster has no API."""
     if part is None:
         raise ClusterError(f"this {NO_API}")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from balsa_base.program import client_faults
 from balsa_launcher.errors import ClusterError
@@ -17,7 +16,6 @@ from balsa_tools.dashboard.store_keys import lease_text
 from balsa_tools.store_clients import activity, kubernetes_keys
 
 MAX_ROWS = 100  # of each table
-_T = TypeVar("_T")
 
 
 async def read(store: StoreClient, kubernetes_prefix: str) -> Row:
@@ -45,7 +43,7 @@ def _is_of_user(kubernetes_prefix: str, lease: LeaseState) -> bool:
     return not any(kubernetes_keys.includes(kubernetes_prefix, each.key) for each in lease.keys)
 
 
-def _table(items: Sequence[_T], row: Callable[[_T], Row]) -> Row:
+def _table[T](items: Sequence[T], row: Callable[[T], Row]) -> Row:
     return {"rows": [row(each) for each in items[:MAX_ROWS]], "total": len(items)}
 
 

@@ -43,7 +43,7 @@ async def _fetch_pod_metrics(client: Client, board: Board) -> list[dict[str, Any
         return None
     try:
         return (await client.list(POD_METRICS)).items
-    except (StatusError, ConnectionFailed):  # the page then shows requests alone
+    except StatusError, ConnectionFailed:  # the page then shows requests alone
         return None
 
 

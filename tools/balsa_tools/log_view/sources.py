@@ -93,7 +93,7 @@ def _is_export(home: Home) -> bool:
 def _read_stored_labels(directory: Path) -> Mapping[str, str]:
     try:
         labels: dict[str, str] = orjson.loads((directory / ended_logs.ABOUT).read_bytes())["labels"]
-    except (OSError, ValueError, KeyError):  # it is just being written, or removed
+    except OSError, ValueError, KeyError:  # it is just being written, or removed
         return {}
     return labels
 

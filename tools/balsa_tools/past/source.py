@@ -6,7 +6,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_control_plane.apiserver.past import readers
@@ -14,8 +13,6 @@ from balsa_launcher import health
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
 from balsa_tools.past import moment, server, states
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +23,7 @@ class Source:
     config: KubeConfig
     time_ms: int | None = None
 
-    def ask(self, work: Callable[[], T]) -> T:
+    def ask[T](self, work: Callable[[], T]) -> T:
         """Run `work`, which queries the API, and return its result. For the present state, raise ClusterError
         as soon as the cluster turns out to be unable to answer."""
         return health.guarded(self.home, work) if self.time_ms is None else work()

@@ -179,7 +179,7 @@ def _is_of_other_cluster(path: Path, home: Home, spec: ClusterSpec, state: State
         if saved.index.store_id != _store_id(spec):
             return True
         return _cluster_uid(saved.objects()) != _cluster_uid(state.values)
-    except (file.BadFile, relocation.Unreadable):
+    except file.BadFile, relocation.Unreadable:
         return path.exists()
 
 

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from balsa_control_plane.api import meta
 from balsa_control_plane.journal.notes import Note, NoteWriter
@@ -41,7 +40,6 @@ ROUNDS = 3  # this many rounds repair the writes that were under way
 END = ROOT[:-1] + b"0"
 _EVENTS = ROOT + b"events/"  # an Event's name begins with its object's name and a dot
 
-T = TypeVar("T")
 Write = PutOp | DeleteOp
 
 
@@ -264,7 +262,7 @@ def _pause_processes(
             signal(name, "SIGCONT")
 
 
-def with_states(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
+def with_states[T](home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
     """Run `work` with a `States`, which takes and restores snapshots over a connection to the store, and
     return its result. Raises ClusterError."""
 

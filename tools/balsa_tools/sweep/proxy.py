@@ -147,7 +147,7 @@ async def events(answer: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
             yield length + await answer.content.readexactly(int.from_bytes(length))
         async for line in answer.content:
             yield line
-    except (asyncio.IncompleteReadError, aiohttp.ClientError):
+    except asyncio.IncompleteReadError, aiohttp.ClientError:
         return
 
 

@@ -47,7 +47,7 @@ def made_before(path: Path) -> list[str]:
         return []
     except OSError as error:
         raise BadPlan(f"cannot read {path}: {error.strerror}") from error
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         pass
     raise BadPlan(
         f"{path} is not a state file of this version of `balsa test-operator`, so it is not replaced"

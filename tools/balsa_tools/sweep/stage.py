@@ -204,7 +204,7 @@ def check_deployment(settings: Settings, setup: Sequence[Manifest]) -> None:
     try:
         for each in found:
             operators.pointed_to(each.content, LOOPBACK, 0)
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         raise BadPlan(f"{found[0]} has no spec.template.spec.containers") from None
 
 

@@ -87,7 +87,7 @@ def metadata_of(body: bytes) -> Mapping[str, Any]:
     """Return the metadata of an object in JSON or protobuf; nothing for any other body."""
     try:
         obj = protobuf.decode(body)[2] if body.startswith(protobuf.MAGIC) else load_json(body)
-    except (ValueError, protobuf.ProtobufError):
+    except ValueError, protobuf.ProtobufError:
         return {}
     metadata = obj.get("metadata") if isinstance(obj, dict) else None
     return metadata if isinstance(metadata, dict) else {}

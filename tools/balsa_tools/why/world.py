@@ -6,7 +6,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from balsa_control_plane.api import meta, selectors
 from balsa_control_plane.api.meta import Object
@@ -16,8 +16,6 @@ from balsa_launcher.health.absences import Absence
 from balsa_node.network.listening import Listening
 from balsa_node.proxy.host_ports import TakenPort
 from balsa_tools.why.cause import Cause
-
-_T = TypeVar("_T")
 
 STALE_LEASES = 2  # a holder that has not renewed for so many durations is gone
 KINDS = {
@@ -147,20 +145,20 @@ class World:
         """Tell whether a resource could be read, which distinguishes missing objects from forbidden ones."""
         return resource in self._objects
 
-    def once(self, question: Hashable, compute: Callable[[], _T]) -> _T:
+    def once[T](self, question: Hashable, compute: Callable[[], T]) -> T:
         """Return the result of `compute`, memoised under the key `question`, so that explaining many objects does
         not scan all objects for each.
         """
         if question not in self._computed:
             self._computed[question] = compute()
-        answer: _T = self._computed[question]
+        answer: T = self._computed[question]
         return answer
 
-    def once_for_cluster(self, question: Hashable, compute: Callable[[], _T]) -> _T:
+    def once_for_cluster[T](self, question: Hashable, compute: Callable[[], T]) -> T:
         """Memoise like `once`, for a result that is the same in the views of all namespaces."""
         if question not in self._of_cluster:
             self._of_cluster[question] = compute()
-        answer: _T = self._of_cluster[question]
+        answer: T = self._of_cluster[question]
         return answer
 
     def having(

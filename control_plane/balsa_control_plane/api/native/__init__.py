@@ -14,13 +14,11 @@ import os
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 SWITCH = "BALSA_PURE_PYTHON"
 FOLDER = Path(__file__).parent
 MODULE = "_walk"
-
-_T = TypeVar("_T")
 
 
 class Extension(Protocol):
@@ -54,7 +52,7 @@ class Extension(Protocol):
 
     def has_every_key(self, value: Any, text: bytes, /) -> bool: ...
 
-    def share(self, value: _T, /) -> _T: ...
+    def share[T](self, value: T, /) -> T: ...
 
     def forget_unused(self) -> None: ...
 

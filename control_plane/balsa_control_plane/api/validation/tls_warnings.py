@@ -65,7 +65,7 @@ def _key_mismatch(certificate: str, key: str) -> str:
         return f"x509: {error}"
     try:
         private = load_pem_private_key(key.encode(), password=None).public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return "tls: failed to parse private key"
     if type(private) is not type(public):
         return "tls: private key type does not match public key type"

@@ -187,5 +187,5 @@ def _decode_body(raw: bytes, content_type: str) -> Any:
     codec = codecs.BY_CONTENT_TYPE.get(YAML if media_type.endswith("+yaml") else media_type, codecs.DEFAULT)
     try:  # JSON is read faster without the search for duplicate fields
         return orjson.loads(raw) if codec is codecs.DEFAULT else codec.decode(raw)[0]
-    except (orjson.JSONDecodeError, BodyError):
+    except orjson.JSONDecodeError, BodyError:
         return None

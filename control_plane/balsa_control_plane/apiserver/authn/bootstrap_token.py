@@ -74,7 +74,7 @@ def bootstrap_user(secret: Mapping[str, Any], token_id: str, token_secret: str, 
 def _secret_value(secret: Mapping[str, Any], key: str) -> str:
     try:
         return base64.b64decode((secret.get("data") or {}).get(key, "")).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return ""
 
 

@@ -76,7 +76,7 @@ class RemoteKeys:
                 continue
             try:
                 jwt.PyJWS().decode_complete(token, pyjwt_key(each.key, algorithm), [algorithm])
-            except (jwt.PyJWTError, TypeError, ValueError):
+            except jwt.PyJWTError, TypeError, ValueError:
                 continue
             return True
         return False

@@ -96,7 +96,7 @@ class Levels:
                     level = Level(config, now_s)
                 else:
                     level.configure(config)
-            except (Broken, KeyError, TypeError, ValueError):
+            except Broken, KeyError, TypeError, ValueError:
                 continue
             level.quiescing = False
             found[name] = level

@@ -151,7 +151,7 @@ class HttpConnection(asyncio.Protocol):
                 async with asyncio.timeout(LINGER_S):
                     await self.wire.skip_body(incoming)
             goes_on = incoming.keep_alive
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             pass  # the client went away, or does not finish
         finally:
             if goes_on:

@@ -63,7 +63,7 @@ def context(paths: str, administrator: Path | None) -> KubeConfig | None:
 def _load(path: str) -> KubeConfig | None:
     try:
         return _load_kubeconfig(path, Path(path).read_bytes())
-    except (OSError, CertsError):
+    except OSError, CertsError:
         return None
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from balsa_control_plane.apiserver.recording.follower import LEASES, Encrypt, Heartbeats, recorded
 from balsa_control_plane.journal.doubts import FLEETING
@@ -19,10 +18,7 @@ _BATCH_BYTES = 512 * 1024  # a batch of large objects ends with this many bytes
 Seen = tuple[bytes, int, int, Kind, bytes]  # key, revision, time_ms (0: it was missed), kind, value
 
 
-T = TypeVar("T")
-
-
-def batches(items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
     """Split items into batches that are small enough to pack without holding up requests."""
     batch, total_bytes = [], 0
     for each in items:

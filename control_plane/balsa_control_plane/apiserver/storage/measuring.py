@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 from time import perf_counter
-from typing import TypeVar
 
 from balsa_base.program.series import Labels
 from balsa_control_plane.apiserver import metrics
@@ -13,12 +12,10 @@ from balsa_control_plane.apiserver.storage import keys
 from balsa_control_plane.apiserver.tracing.context import CURRENT, child, outgoing
 from balsa_store.client.transport import EXTRA_HEADERS
 
-T = TypeVar("T")
-
 _known: dict[tuple[str, bytes], Labels] = {}
 
 
-async def measured(operation: str, key: bytes, request: Awaitable[T]) -> T:
+async def measured[T](operation: str, key: bytes, request: Awaitable[T]) -> T:
     """Await a request to the store, trace it, and record its count, duration and errors in the metrics.
 
     `key` is an object's key or a resource's prefix.
@@ -38,7 +35,7 @@ async def measured(operation: str, key: bytes, request: Awaitable[T]) -> T:
         metrics.STORE_DURATIONS.observe(labels, perf_counter() - began)
 
 
-async def _with_trace_headers(request: Awaitable[T]) -> T:
+async def _with_trace_headers[T](request: Awaitable[T]) -> T:
     lines = "".join(f"{name}: {value}\r\n" for name, value in outgoing().items())
     token = EXTRA_HEADERS.set(lines.encode("latin-1"))
     try:

@@ -163,7 +163,7 @@ def _rewritten(kv: KeyValue) -> bytes:
         revision = orjson.loads(kv.value)
         revision["data"] = orjson.loads(orjson.dumps(revision.get("data"), option=orjson.OPT_SORT_KEYS))
         return codec.encode(revision)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return kv.value
 
 

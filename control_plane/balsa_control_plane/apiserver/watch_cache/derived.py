@@ -5,16 +5,13 @@ serves callers that go through all objects whenever one changes.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.apiserver.turns import Turns
 from balsa_control_plane.apiserver.watch_cache.cache import ResourceCache
 
-T = TypeVar("T")
 
-
-class Derived(Generic[T]):
+class Derived[T]:
     """Caches a value derived from each object of a resource. `make` gets its own copy of the object."""
 
     def __init__(self, cache: ResourceCache, make: Callable[[Object], T]) -> None:

@@ -36,7 +36,7 @@ def _local(at: Timestamp, zone: str) -> datetime:
         return at.moment() + (-offset if found[1] == "-" else offset)
     try:
         return at.moment().astimezone(UTC if zone == "UTC" else ZoneInfo(zone))
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise EvaluationError(f"unknown time zone {zone}") from None
 
 

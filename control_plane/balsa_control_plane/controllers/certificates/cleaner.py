@@ -48,7 +48,7 @@ def due_in_s(request: Object, now: float) -> float:
 def _expiry_time(certificate: str) -> float | None:
     try:
         parsed = x509.load_pem_x509_certificate(base64.b64decode(certificate))
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         return None
     return parsed.not_valid_after_utc.timestamp()
 

@@ -38,7 +38,7 @@ def local_zone() -> tzinfo:
     try:
         with LOCAL_ZONE_FILE.open("rb") as file:
             return ZoneInfo.from_file(file, key="Local")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return UTC
 
 

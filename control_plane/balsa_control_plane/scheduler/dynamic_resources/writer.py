@@ -113,7 +113,7 @@ class ClaimWriter:
                 await self._handle.client.delete(
                     RESOURCE_CLAIMS, meta.name_of(found), meta.namespace_of(found), uid=meta.uid_of(found)
                 )
-            except (StatusError, ConnectionFailed):
+            except StatusError, ConnectionFailed:
                 await self._handle.clock.sleep(TRY_AGAIN_S)
         if extended.is_stand_in(claim):  # else the claim's deletion, once it is seen, brings the pod back
             self._handle.devices.settle(meta.uid_of(claim))

@@ -39,7 +39,7 @@ class Allocations:
             document = json.loads(self._file.read_bytes())
             self._all = [Allocation(**each) for each in document["allocations"]]
             self.resources = set(document["resources"])
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             self._all, self.resources = [], set()
 
     def save(self) -> None:

@@ -67,7 +67,7 @@ def _specs(directories: Iterable[Path]) -> Iterable[Spec]:
                     continue
                 text = path.read_text()
                 spec = json.loads(text) if path.suffix == ".json" else yaml_text.load(text)
-            except (OSError, ValueError, yaml.YAMLError):
+            except OSError, ValueError, yaml.YAMLError:
                 continue
             devices = spec.get("devices") if isinstance(spec, dict) else None
             if isinstance(devices, list) and all(isinstance(device, dict) for device in devices):

@@ -65,7 +65,7 @@ class Claims:
     def load(self) -> None:
         try:
             self._prepared = json.loads(self._checkpoint_path.read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._prepared = {}
 
     async def close(self) -> None:

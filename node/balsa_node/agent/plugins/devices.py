@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.api.quantity import parse
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from balsa_control_plane.client.rpc import Fields
     from balsa_node.agent.plugins.device_plugin import DevicePlugin
 
-T = TypeVar("T")
 GRACE_S = 300.0
 VERSION = "v1beta1"
 
@@ -204,7 +203,7 @@ class Devices:
                     yield container, name, count
 
 
-async def _asked(call: Awaitable[T], what: str = "") -> T:
+async def _asked[T](call: Awaitable[T], what: str = "") -> T:
     """Await a call to a plugin, and raise ConfigError if it fails."""
     from balsa_control_plane.client.rpc import CallFailed
 

@@ -13,11 +13,8 @@ import stat
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from balsa_node import linux
-
-T = TypeVar("T")
 
 CLONE_FS = 0x200
 
@@ -99,7 +96,7 @@ def _clone_mounts_from(pid: int, seen: str) -> int:
     return _in_thread(clone)
 
 
-def _in_thread(work: Callable[[], T]) -> T:
+def _in_thread[T](work: Callable[[], T]) -> T:
     """Run a function that enters a namespace, in a thread that ends afterwards."""
     with ThreadPoolExecutor(1, "mounts") as thread:
         return thread.submit(work).result()

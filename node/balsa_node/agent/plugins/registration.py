@@ -69,7 +69,7 @@ class RegistrationServer:
                     self._server = await self._serve()
             inside = await asyncio.open_unix_connection(self._short(BEHIND))
             await asyncio.gather(_copy(reader, inside[1]), _copy(inside[0], writer))
-        except (ImportError, OSError):
+        except ImportError, OSError:
             writer.close()
 
     async def _serve(self) -> Any:

@@ -46,7 +46,7 @@ class Departure:
         """Write to the client, or discard the data if the client has left."""
         try:
             await sink.write(data)
-        except (ConnectionError, StreamReset):
+        except ConnectionError, StreamReset:
             self._stream_broken.set()
             self._discarded_bytes += len(data)
             if self._discarded_bytes > MAX_DISCARDED_BYTES:

@@ -52,7 +52,7 @@ async def serve(request: web.Request, options: Options, run: Run, what: str) -> 
     try:
         await command.serve(run, what)
         await asyncio.wait([reading], timeout=LINGER_S)
-    except (ConnectionError, StreamReset, TimeoutError):
+    except ConnectionError, StreamReset, TimeoutError:
         pass
     finally:
         reading.cancel()

@@ -331,7 +331,7 @@ def read_record(path: Path) -> Object | None:
     """Return the record of a published volume, or None if it is missing or damaged. Raises VolumeError."""
     try:
         found = json.loads(path.read_bytes())
-    except (FileNotFoundError, NotADirectoryError, ValueError):
+    except FileNotFoundError, NotADirectoryError, ValueError:
         return None
     except OSError as error:
         raise VolumeError(f"failed to load volume data file [{path}]: {error}") from error

@@ -235,7 +235,7 @@ class VolumeManager:
         try:
             with metrics.storage_operation("volume_mount", plugin.directory):
                 return await plugin.set_up(Request(pod, volume, directory, self._services))
-        except (MountError, NotAttached):
+        except MountError, NotAttached:
             raise
         except (VolumeError, OSError, StatusError, ClientError) as error:
             raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error

@@ -65,7 +65,7 @@ class VolumeUsage:
         if key not in self._known:
             try:
                 used = await self._measure_volume(volume)
-            except (VolumeError, OSError):
+            except VolumeError, OSError:
                 used = {}
             self._known[key] = now_s, {"time": rfc3339(now_s), **used} if used else {}
         return self._known[key][1]

@@ -46,7 +46,7 @@ class Template:
             answer, authority, additional = (
                 _render_records(self.sections.get(each, ()), values) for each in _SECTIONS
             )
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             return _FAILURE
         if self.rcode == wire.SERVFAIL:
             return _FAILURE

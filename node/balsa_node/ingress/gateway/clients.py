@@ -61,7 +61,7 @@ def _resolve(reference: Object, namespace: str, grants: Grants, bundle: FindBund
         )
     try:
         certificates = x509.load_pem_x509_certificates(bundle(kind, where, name))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         of_type = " of type kubernetes.io/tls" if kind == SECRET else ""
         return _unresolved(
             _INVALID, f"there is no {kind.kind} {where}/{name}{of_type} with certificates in {KEY}"

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from balsa_base.program import logs
 from balsa_node.network import links, links6
@@ -28,13 +28,11 @@ log = logs.get("egress")
 POLL_INTERVAL_S = 5.0
 ROUTES = 47637  # the number of the routing table for egress
 
-T = TypeVar("T")
-
 
 class Inside(Protocol):
     """Runs a function in the node's network namespace."""
 
-    def __call__(self, work: Callable[[], T]) -> Awaitable[T]: ...
+    def __call__[T](self, work: Callable[[], T]) -> Awaitable[T]: ...
 
 
 @dataclass(frozen=True, slots=True)

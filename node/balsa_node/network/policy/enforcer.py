@@ -102,7 +102,7 @@ class Enforcer:
         await self._feed.wait_synced()
         try:
             await self.sync()
-        except (FilterError, OSError):
+        except FilterError, OSError:
             self.mark()
             # Only a pod that is isolated for egress relies on the node's filter besides its own.
             wanted = tuple(family.isolation(network.ips) for family in self.families)
@@ -165,7 +165,7 @@ class Enforcer:
             try:
                 if self._filters_led():
                     await self._filter_led([pod.ips for pod in local.values()])
-            except (FilterError, OSError):
+            except FilterError, OSError:
                 await self._build(local, wanted)  # The pods' own filters still stop all direct traffic.
                 raise
             await self._build(local, wanted)

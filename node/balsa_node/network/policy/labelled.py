@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Generic, TypeVar
 
 from balsa_control_plane.api.selector_table import label_entries, selector_entries
 from balsa_control_plane.api.selectors import LabelSelector
 
-V = TypeVar("V")
 
-
-class Labelled(Generic[V]):
+class Labelled[V]:
     """Values with labels, each in a scope such as its namespace. Bounded by what has been added and not removed."""
 
     def __init__(self) -> None:

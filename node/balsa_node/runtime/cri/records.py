@@ -13,13 +13,10 @@ from __future__ import annotations
 import contextlib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
 from balsa_node.runtime.interface import ContainerConfig, SandboxConfig
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +65,7 @@ def _save(directory: Path, name: str, value: object) -> None:
     temporary.replace(directory / f"{name}.json")
 
 
-def _load(directory: Path, kind: type[T]) -> dict[str, T]:
+def _load[T](directory: Path, kind: type[T]) -> dict[str, T]:
     found = {}
     for path in directory.glob("[!.]*.json"):
         with contextlib.suppress(msgspec.MsgspecError):

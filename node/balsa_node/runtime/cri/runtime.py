@@ -13,7 +13,7 @@ import math
 import socket
 from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from balsa_node.images.interface import NOBODY, HeldImage, PullRequest
 from balsa_node.network.interface import Network
@@ -49,8 +49,6 @@ from balsa_node.runtime.interface import (
 from balsa_node.runtime.process import etc_files
 from balsa_node.runtime.process.events import Events
 from balsa_node.runtime.process.limits import Limiter
-
-T = TypeVar("T")
 
 STOP_ATTEMPTS, STOP_RETRY_S = 3, 0.2
 KILL_SLACK_S = 30.0  # added to a container's grace period, for SIGKILL to take effect
@@ -480,7 +478,7 @@ class CriRuntime:
                 yield container_id, Path(pod.log_directory, each.config.log_path)
 
 
-async def _known(asked: Iterable[Awaitable[T]]) -> list[T]:
+async def _known[T](asked: Iterable[Awaitable[T]]) -> list[T]:
     """Await CRI calls concurrently and return their results, leaving out the calls that raise NotFound."""
     found = await asyncio.gather(*asked, return_exceptions=True)
     for each in found:

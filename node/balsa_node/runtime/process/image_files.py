@@ -51,7 +51,7 @@ def _find_in_layers(layers: Sequence[str], parts: Sequence[str]) -> Path | None:
             here /= part
             try:
                 status = here.lstat()
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 break
             if stat.S_ISCHR(status.st_mode) and status.st_rdev == 0:  # deleted by this layer
                 return None

@@ -248,7 +248,7 @@ class ProcessRuntime:
         try:
             async with asyncio.timeout(stretched(STOP_TIMEOUT_S)):
                 await sandbox.shim.request("shutdown")
-        except (ShimGone, TimeoutError):
+        except ShimGone, TimeoutError:
             sandbox.kill_shim()
         sandbox.lost()
         await self._tear_down_network(sandbox.record)
@@ -472,7 +472,7 @@ class ProcessRuntime:
         try:
             await sandbox.connect()
             await self._show_network(record)
-        except (ShimGone, TimeoutError):
+        except ShimGone, TimeoutError:
             sandbox.lost()
 
     def _running_mounts(self) -> list[tuple[int, Sequence[Mount]]]:

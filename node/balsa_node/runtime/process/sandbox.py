@@ -198,6 +198,6 @@ class Sandbox:
         try:
             path = self.directory / "containers" / container_id / "status.json"
             status: dict[str, Any] = json.loads(path.read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         return status

@@ -103,7 +103,7 @@ class Spawner:
         assert self._socket is not None
         try:
             socket.send_fds(self._socket, [data], fds)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             self._socket.close()
             assert self._process is not None
             self._process.wait()

@@ -208,7 +208,7 @@ def stop_signal(config: ContainerConfig, image_config: Mapping[str, Any]) -> int
     name = config.stop_signal or str(image_config.get("StopSignal") or "SIGTERM")
     try:
         number = _signal_number(name)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         number = 0
     if number not in signal.valid_signals():
         raise CreateError(f"unknown signal {name!r}")

@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 import orjson
@@ -18,24 +18,22 @@ import orjson
 from balsa_store.errors import BadRequest
 from balsa_store.mvcc.messages import Request
 
-R = TypeVar("R", bound=Request)
-
 _decoders: dict[type[Request], msgspec.json.Decoder[Any]] = {}
 
 
-def decode(kind: type[R], body: bytes) -> R:
+def decode[R: Request](kind: type[R], body: bytes) -> R:
     """Decode a request of this kind from JSON. Raises BadRequest."""
     decoder = _decoders.get(kind)
     if decoder is None:
         decoder = _decoders[kind] = msgspec.json.Decoder(kind, strict=False)
     try:
         request: R = decoder.decode(body or b"{}")
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return _decode_slowly(kind, body)
     return request
 
 
-def _decode_slowly(kind: type[R], body: bytes) -> R:
+def _decode_slowly[R: Request](kind: type[R], body: bytes) -> R:
     try:
         document = orjson.loads(body)
     except orjson.JSONDecodeError as error:

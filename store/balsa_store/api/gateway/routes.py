@@ -160,7 +160,7 @@ class JsonGateway:
                 await self._calls.count(NAMES[request.path], handler, request, stream)
         except RequestError as error:
             await stream.refuse(error_response(error))
-        except (ConnectionResetError, asyncio.CancelledError):
+        except ConnectionResetError, asyncio.CancelledError:
             pass
         except Exception:
             log.exception("a stream failed", path=request.path.decode("latin-1"))

@@ -94,7 +94,7 @@ def _shared_head(block: bytes, table_bytes: int) -> Head | None:
     decoder = HpackDecoder(MAX_LIST_BYTES, table_bytes)
     try:
         head = _request(decoder.decode(block))
-    except (BadBlock, MalformedRequest):
+    except BadBlock, MalformedRequest:
         return None
     changes_table = decoder.size_bytes or decoder.limit_bytes != table_bytes
     # The bytes of the name may also have stood inside a value.

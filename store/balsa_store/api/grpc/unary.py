@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from balsa_base.encodings.protobuf import Malformed, number_field
 from balsa_store.api import long_answers
 from balsa_store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
@@ -67,10 +65,8 @@ UNARY: dict[bytes, Row] = {
 }
 _METHOD_NAMES = {path: path.rpartition(b"/")[2].decode() for path in UNARY}
 
-R = TypeVar("R", bound=kv.Request)
 
-
-def read_message(kind: type[R], message: bytes) -> R:
+def read_message[R: kv.Request](kind: type[R], message: bytes) -> R:
     try:
         return read(kind, message)
     except Malformed as error:

@@ -131,7 +131,7 @@ def _boot_id() -> bytes:
     """Return the kernel's boot id, or without one a random id, so that every process counts as a new boot."""
     try:
         return bytes.fromhex(BOOT_ID_PATH.read_text().replace("-", ""))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return os.urandom(BOOT_ID_BYTES)
 
 

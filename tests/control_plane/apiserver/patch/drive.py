@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-Result = TypeVar("Result")
+from typing import Any
 
 
-def drive(steps: Coroutine[Any, Any, Result]) -> Result:
+def drive[Result](steps: Coroutine[Any, Any, Result]) -> Result:
     try:
         steps.send(None)
     except StopIteration as done:

@@ -36,7 +36,7 @@ def at(value: Any, steps: Steps) -> Any:
     for step in steps:
         try:
             value = value[step]
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             return GONE
     return value
 

@@ -7,7 +7,7 @@ import random
 import secrets
 from base64 import b64encode
 from functools import lru_cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from balsa_base.encodings.protobuf import fields
 from balsa_store import certificate_login
@@ -32,10 +32,8 @@ _INVALID_TOKEN = "invalid auth token"  # noqa: S105 - it is an error message
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
 _SHARED_RESPONSES, _MAX_SHARED_RESPONSE_BYTES = 128, 64 * 1024
 
-C = TypeVar("C", bound=Client[Any])
 
-
-class StoreLoad(Load[C]):
+class StoreLoad[C: Client[Any]](Load[C]):
     logs_in_again = True
     writes = True
     needs_keys = False

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
-from typing import TypeVar
 
 from balsa_store.client import StoreError
 from balsa_store.client.request_record import Request
@@ -35,7 +34,6 @@ _EXPIRY_MARGIN_S = 3.0
 _TICKS_OF_SECOND_TERM = 4
 _LAG_S = 0.5  # A correct program can wait this long for a member that lags.
 _EXITED = passed("it exited, and was started again")
-_Aim = TypeVar("_Aim")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +83,7 @@ class Trials:
         if not self._stage.is_one_shot:
             yield Trial(CLIENT_CUT, b"", self._cut)
 
-    def _first(self, aims: list[_Aim], most: int, kind: str, what: str) -> list[_Aim]:
+    def _first[Aim](self, aims: list[Aim], most: int, kind: str, what: str) -> list[Aim]:
         if len(aims) > most:
             self.untried.append(f"{kind} was aimed at only {most} of the program's {len(aims)} {what}")
         return aims[:most]

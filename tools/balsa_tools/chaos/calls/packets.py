@@ -64,7 +64,7 @@ def parse(data: bytes) -> Packet | None:
         source, destination = (socket.inet_ntop(family, each) for each in addresses)
         source_port, destination_port = struct.unpack_from("!HH", data, at)
         kind, name = _classify_segment(protocol, destination_port, data[at:])
-    except (IndexError, ValueError, struct.error, wire.Malformed):
+    except IndexError, ValueError, struct.error, wire.Malformed:
         return None
     return Packet(kind, source, source_port, destination, destination_port, name) if kind else None
 

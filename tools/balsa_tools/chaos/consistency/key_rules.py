@@ -9,7 +9,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Generic, TypeVar
 
 from balsa_tools.chaos.consistency import records as r
 from balsa_tools.chaos.consistency import words
@@ -18,19 +17,18 @@ from balsa_tools.chaos.consistency.replay import Replay, written_values
 
 RULE = "linearizability"
 _MAX_CANDIDATES = 200  # of the answers with an old revision, among which one with an old value is sought
-_T = TypeVar("_T")
 
 
-class HighWater(Generic[_T]):
+class HighWater[T]:
     """The highest number that anybody had been told before each moment, with its source."""
 
-    def __init__(self, reported: Iterable[tuple[float, int, _T]]) -> None:
-        self._rises: list[tuple[float, int, _T]] = []
+    def __init__(self, reported: Iterable[tuple[float, int, T]]) -> None:
+        self._rises: list[tuple[float, int, T]] = []
         for each in sorted(reported, key=lambda each: each[0]):
             if not self._rises or each[1] > self._rises[-1][1]:
                 self._rises.append(each)
 
-    def before(self, at_s: float) -> tuple[int, _T] | None:
+    def before(self, at_s: float) -> tuple[int, T] | None:
         position = bisect_left(self._rises, at_s, key=lambda each: each[0])
         return self._rises[position - 1][1:] if position else None
 

@@ -7,15 +7,12 @@ import math
 import re
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
 from collections.abc import Callable
-from typing import TypeVar
 
 from balsa_base.program import output
 from balsa_tools.bench import plan
 from balsa_tools.bench.plan import BadUsage
 from balsa_tools.chaos.words import BadPlan
 from balsa_tools.commands.parser import complain
-
-T = TypeVar("T")
 
 MAX_CLIENTS, MAX_OBJECTS, MAX_SECONDS, MAX_RATE = 10_000, 1_000_000, 24 * 3600, 1_000_000
 MAX_SIZE_BYTES, MAX_WRITE_BYTES = 1024**2, 1024**4
@@ -204,7 +201,7 @@ def run(args: Namespace) -> int:
 # ---- values of flags
 
 
-def _list(parse: Callable[[str], T]) -> Callable[[str], list[T]]:
+def _list[T](parse: Callable[[str], T]) -> Callable[[str], list[T]]:
     return lambda text: list(dict.fromkeys(parse(each.strip()) for each in text.split(",")))
 
 

@@ -54,5 +54,5 @@ def _minor_version(kubectl: str) -> int | None:
             [kubectl, "version", "--client", "-o", "json"], timeout_s=stretched(KUBECTL_TIMEOUT_S)
         )
         return int(re.sub(r"\D", "", json.loads(done.stdout)["clientVersion"]["minor"]))
-    except (OSError, subprocess.TimeoutExpired, ValueError, KeyError):
+    except OSError, subprocess.TimeoutExpired, ValueError, KeyError:
         return None

@@ -8,7 +8,7 @@ import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import NoReturn, TypeVar, cast
+from typing import NoReturn, cast
 
 from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreClient
@@ -17,7 +17,6 @@ from balsa_tools.commands.store import command_line, go_strings, keys
 from balsa_tools.commands.store.guard import Guard
 from balsa_tools.commands.store.output import answer, show
 
-_T = TypeVar("_T")
 _MAX_INPUT_BYTES = 64 << 20
 _TARGETS: dict[bytes, t.CompareTarget] = {
     b"ver": "VERSION",
@@ -53,7 +52,7 @@ def read(requests: RequestParser, args: Namespace) -> None:
     """Read the three sections of a transaction into `args.transaction`. Raises ClusterError."""
     lines, request = _lines(), partial(_request, requests)
 
-    def section(title: str, parse: Callable[[bytes], _T]) -> Iterator[_T]:
+    def section[T](title: str, parse: Callable[[bytes], T]) -> Iterator[T]:
         if args.interactive:
             print(f"{title}:", flush=True)
         while line := next(lines):

@@ -117,7 +117,7 @@ def requested_organizations(spec: Object) -> list[str] | None:
     """Return the organizations in a signing request's subject, or None if it cannot be parsed."""
     try:
         request = x509.load_pem_x509_csr(base64.b64decode(spec.get("request") or ""))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     names = request.subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)
     return [str(name.value) for name in names]

@@ -10,13 +10,11 @@ import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from balsa_control_plane.apiserver.authn.user import UserInfo, service_account
 from balsa_control_plane.apiserver.authz.interface import Attributes, Authorizer, Decision
 from balsa_control_plane.cel.policies.authorizer import Answer, Question
-
-_Result = TypeVar("_Result")
 
 
 class _Waits(Exception):
@@ -27,7 +25,7 @@ class _Waits(Exception):
         self.answered = answered
 
 
-async def with_answers(evaluate: Callable[..., _Result], *arguments: Any) -> _Result:
+async def with_answers[Result](evaluate: Callable[..., Result], *arguments: Any) -> Result:
     """Run an evaluation, and repeat it after each authorization check that has to wait.
 
     Each round caches one more answer, and the cost budget limits the number of checks.
@@ -87,7 +85,7 @@ def _now(coroutine: Coroutine[Any, Any, None]) -> None:
 
 
 @types.coroutine
-def _resume(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, None, None]:
+def _resume(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any]:
     """Finish a coroutine that is suspended on `awaited`, which a plain `await` refuses to do."""
     while True:
         try:

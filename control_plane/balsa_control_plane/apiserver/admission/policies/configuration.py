@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from balsa_control_plane import cel
 from balsa_control_plane.api import meta
@@ -22,8 +22,6 @@ from balsa_control_plane.cel.policies.expressions import (
 from balsa_control_plane.cel.policies.names import known_names
 
 GROUP = "admissionregistration.k8s.io"
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +44,7 @@ class Binding:
 
 
 @dataclass(frozen=True, slots=True)
-class Policy(Generic[T]):
+class Policy[T]:
     name: str
     match: Match
     param_kind: Mapping[str, str] | None
@@ -58,7 +56,7 @@ class Policy(Generic[T]):
     bindings: Sequence[Binding]
 
 
-class Policies(Generic[T]):
+class Policies[T]:
     """The parsed policies of one kind.
 
     `compile_body` compiles what a policy does from its spec and the names that it may use.
@@ -111,7 +109,7 @@ class Policies(Generic[T]):
         return tuple(found)
 
 
-def _with_bindings(policy: Policy[T], bindings: Sequence[Binding]) -> Policy[T]:
+def _with_bindings[T](policy: Policy[T], bindings: Sequence[Binding]) -> Policy[T]:
     return Policy(
         policy.name,
         policy.match,
@@ -125,7 +123,7 @@ def _with_bindings(policy: Policy[T], bindings: Sequence[Binding]) -> Policy[T]:
     )
 
 
-def compile_policy(
+def compile_policy[T](
     policy: Object,
     bindings: Sequence[Binding],
     compile_body: Callable[[Object, Mapping[str, cel.Type]], T],

@@ -123,7 +123,7 @@ class MutatingAdmissionPolicy(Plugin):
         for mutation in policy.body:
             try:
                 await self._mutate(policy, mutation, request, view, param)
-            except (Failed, BadMutation):
+            except Failed, BadMutation:
                 if not policy.ignore_failure:
                     raise
         if request.snapshot() != before:

@@ -41,7 +41,7 @@ def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
         changed = {path for path, value in applied.items() if not same(value, current.get(path))}
         free_form_maps = frozenset(undeclared_maps(config, node)).intersection(undeclared_maps(live, node))
         return (frozenset(flatten(config, node)) - changed) | free_form_maps
-    except (orjson.JSONDecodeError, MalformedPatch):
+    except orjson.JSONDecodeError, MalformedPatch:
         return NOTHING
 
 

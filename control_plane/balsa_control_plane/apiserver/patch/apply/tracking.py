@@ -64,7 +64,7 @@ def track_create(
     sent = metadata.pop("managedFields", None)
     try:
         owned = _fields_of_new({key: value for key, value in new.items() if key != reset}, node)
-    except (MalformedPatch, RecursionError):
+    except MalformedPatch, RecursionError:
         return  # a list that breaks its own rules is for validation to refuse
     entries = _disowned(_distinct(sent), owned, {}) if _is_list_of_entries(sent) else []
     if owned:
@@ -129,7 +129,7 @@ async def track(
             if schema_changes:
                 entries = [_fit_to_schema(each, live, node) for each in entries]
             entries = _updated_entries(entries, identity, changes, now)
-    except (MalformedPatch, RecursionError):
+    except MalformedPatch, RecursionError:
         pass
     if entries:
         metadata["managedFields"] = entries

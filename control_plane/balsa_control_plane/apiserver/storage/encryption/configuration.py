@@ -206,7 +206,7 @@ def _bad_keys(given: Any, path: str, sizes: tuple[int, ...]) -> Iterator[str]:
             continue
         try:
             size = len(b64decode(secret, validate=True))
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             yield f'{where}.secret: Invalid value: "REDACTED": secrets must be base64 encoded'
             continue
         if size not in sizes:
