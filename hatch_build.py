@@ -24,6 +24,7 @@ FOLDER = Path("control_plane/balsa_control_plane/api/native")
 COMMIT = Path("tools/balsa_tools/COMMIT")
 BINARY = "_walk.abi3.so"
 FLAGS = (
+    "-std=c23",
     "-shared",
     "-fPIC",
     "-O2",
@@ -53,7 +54,7 @@ class NativeHook(BuildHookInterface):
             Path(shutil.copy(binary, sources / f".{BINARY}")).replace(sources / BINARY)
         else:
             platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
-            build_data.update(pure_python=False, tag=f"cp311-abi3-{platform}")
+            build_data.update(pure_python=False, tag=f"cp314-abi3-{platform}")
             build_data["force_include"][str(binary)] = str(Path(*FOLDER.parts[1:], BINARY))
 
     def _note_commit(self, build_data: dict[str, Any]) -> None:

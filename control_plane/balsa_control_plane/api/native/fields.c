@@ -1,6 +1,6 @@
 /* The FieldsV1 set of a new object, as `created` and `_added` in the API server's patch/apply/trees.py make it.
  *
- * A node is NULL where the schema does not know a place. `keying` is Python's `element_key`.
+ * A node is nullptr where the schema does not know a place. `keying` is Python's `element_key`.
  */
 #include "node.h"
 
@@ -9,7 +9,7 @@ static PyObject *added(PyObject *keying, PyObject *value, PyObject *node, int de
 /* Add a field by its name, and give up the reference to its members. */
 static int add_field(PyObject *tree, PyObject *key, PyObject *members)
 {
-    PyObject *name = members ? field_name(key) : NULL;
+    PyObject *name = members ? field_name(key) : nullptr;
     int status = name ? PyDict_SetItem(tree, name, members) : -1;
     Py_XDECREF(name);
     Py_XDECREF(members);
@@ -46,7 +46,7 @@ static PyObject *added(PyObject *keying, PyObject *value, PyObject *node, int de
 {
     int has_fields = PyDict_Check(value) && PyDict_Size(value) && !is(node, IS_ATOMIC);
     int has_elements = PyList_Check(value) && PyList_Size(value) && is(node, IS_KEYED);
-    PyObject *tree = depth <= MAX_DEPTH && !PyErr_Occurred() ? PyDict_New() : NULL;
+    PyObject *tree = depth <= MAX_DEPTH && !PyErr_Occurred() ? PyDict_New() : nullptr;
     if (!tree || !(has_fields || has_elements))
         return tree;
     if (set_new(tree, node_names[SELF], PyDict_New()) < 0)
@@ -91,7 +91,7 @@ static int add_created(PyObject *keying, PyObject *tree, PyObject *key, PyObject
 
 static PyObject *created(PyObject *keying, PyObject *value, PyObject *node, int depth)
 {
-    PyObject *tree = depth <= MAX_DEPTH ? PyDict_New() : NULL, *children = children_of(node), *key, *inner;
+    PyObject *tree = depth <= MAX_DEPTH ? PyDict_New() : nullptr, *children = children_of(node), *key, *inner;
     for (Py_ssize_t at = 0; tree && PyDict_Next(value, &at, &key, &inner);)
         tree = if_filled(tree, add_created(keying, tree, key, inner, child(children, key), depth + 1));
     return if_filled(tree, PyErr_Occurred() ? -1 : 0);
@@ -101,6 +101,6 @@ PyObject *created_fields(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *value, *node, *keying;
     if (!PyArg_ParseTuple(args, "O!OO", &PyDict_Type, &value, &node, &keying))
-        return NULL;
-    return finished(created(keying, value, node == Py_None ? NULL : node, 0));
+        return nullptr;
+    return finished(created(keying, value, node == Py_None ? nullptr : node, 0));
 }

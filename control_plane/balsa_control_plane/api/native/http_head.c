@@ -30,7 +30,7 @@ static PyObject *request_of(const char *start, const char *end)
     Span method, target;
     int minor = request_line(&at, end, &method, &target);
     if (minor < 0)
-        return NULL;
+        return nullptr;
     Fields fields = {.length = NO_LENGTH};
     PyObject *lines = forwarded_lines(at, end, &fields, 1);
     char host[MAX_HOST_BYTES];
@@ -48,7 +48,7 @@ static PyObject *response_of(const char *start, const char *end)
     const char *at = start;
     int status = status_of(&at, end);
     if (!status)
-        return NULL;
+        return nullptr;
     Fields fields = {.length = NO_LENGTH};
     PyObject *lines = forwarded_lines(at, end, &fields, 0);
     long long length = body_length(status, &fields);

@@ -185,7 +185,7 @@ static inline int request_line(const char **position, const char *end, Span *met
 /* Tell whether a client with these headers may wait for 100 Continue. */
 static inline int may_wait(const char *at, const char *end)
 {
-    return memmem(at, end - at, "100-continue", strlen("100-continue")) != NULL;
+    return memmem(at, end - at, "100-continue", strlen("100-continue")) != nullptr;
 }
 
 /* Read the status line of a final response, and return the status, or 0. */

@@ -41,14 +41,14 @@ static char *put_text(char *to, const char *text)
     return put(to, text, strlen(text));
 }
 
-/* Write the header lines that are forwarded, each after its CRLF, and return where the output ends, or NULL. */
+/* Write the header lines that are forwarded, each after its CRLF, and return where the output ends, or nullptr. */
 static char *put_lines(char *to, const char *at, const char *end, Fields *fields, int is_request)
 {
     while (at < end) {
         Span line;
         Fate fate = next_line(&at, end, &line, fields, is_request);
         if (fate == UNUSUAL)
-            return NULL;
+            return nullptr;
         if (fate == FORWARDED)
             to = put(put_text(to, "\r\n"), line.start, line.size);
     }
@@ -56,22 +56,22 @@ static char *put_lines(char *to, const char *at, const char *end, Fields *fields
 }
 
 /* Write the head of a response as it is forwarded, up to `head_end`, where its empty line begins. Return where the
- * output ends, or NULL unless the response is usual and its body ends at `end`.
+ * output ends, or nullptr unless the response is usual and its body ends at `end`.
  */
 static char *put_head_of_whole(char *to, const char *start, const char *head_end, const char *end)
 {
     const char *at = start, *body = head_end + strlen("\r\n\r\n");
     int status = status_of(&at, head_end);
     if (!status)
-        return NULL;
+        return nullptr;
     Fields fields = {.length = NO_LENGTH};
     to = put_lines(put(to, start, at - start), at, head_end, &fields, 0);
     if (!to)
-        return NULL;
+        return nullptr;
     long long length = body_length(status, &fields);
     int is_whole = length == CHUNKED ? is_whole_chunked(body, end) : length == end - body;
     if (!is_whole || is_word(fields.connection, "close"))
-        return NULL;
+        return nullptr;
     if (length == CHUNKED)
         to = put_text(to, "\r\nTransfer-Encoding: chunked");
     else if (fields.said_length.start && status != 204)
@@ -84,9 +84,9 @@ static PyObject *joined(const Span *parts, size_t count)
     Py_ssize_t size = 0;
     for (size_t i = 0; i < count; i++)
         size += parts[i].size;
-    PyObject *whole = PyBytes_FromStringAndSize(NULL, size);
+    PyObject *whole = PyBytes_FromStringAndSize(nullptr, size);
     if (!whole)
-        return NULL;
+        return nullptr;
     char *to = PyBytes_AsString(whole);
     for (size_t i = 0; i < count; i++)
         to = put(to, parts[i].start, parts[i].size);
@@ -102,12 +102,12 @@ PyObject *whole_response(PyObject *Py_UNUSED(module), PyObject *args)
     const char *start = PyBytes_AsString(data), *end = start + PyBytes_Size(data);
     const char *head_end = memmem(start, end - start, "\r\n\r\n", 4);
     if (!head_end || head_end - start > max_head_bytes)
-        return finished(NULL);
+        return finished(nullptr);
     char *out = PyMem_Malloc(head_end - start + MAX_ADDED_BYTES);
     if (!out)
         return PyErr_NoMemory();
     char *out_end = put_head_of_whole(out, start, head_end, end);
-    PyObject *result = out_end ? joined((Span[]){{out, out_end - out}, {head_end, end - head_end}}, 2) : NULL;
+    PyObject *result = out_end ? joined((Span[]){{out, out_end - out}, {head_end, end - head_end}}, 2) : nullptr;
     PyMem_Free(out);
     return finished(result);
 }
@@ -130,14 +130,14 @@ static PyObject *rewritten_request(char *scratch, const char *start, const char 
     const char *at = start, *body = head_end + strlen("\r\n\r\n");
     Span method, target;
     if (request_line(&at, head_end, &method, &target) != 1 || is_method(method, "HEAD") || may_wait(at, head_end))
-        return NULL;
+        return nullptr;
     Fields fields = {.length = NO_LENGTH};
     const char *lines_end = put_lines(scratch, at, head_end, &fields, 1);
     char host[MAX_HOST_BYTES];
     Py_ssize_t host_size = host_of(fields.host, host);
     long long length = fields.length == NO_LENGTH ? 0 : fields.length;
     if (!lines_end || !host_size || length != end - body || is_word(fields.connection, "close"))
-        return NULL;
+        return nullptr;
 
     int is_safe = is_method(method, "GET") || is_method(method, "OPTIONS") || is_method(method, "TRACE");
     char length_line[sizeof("Content-Length: \r\n") + MAX_LENGTH_DIGITS];
@@ -150,7 +150,7 @@ static PyObject *rewritten_request(char *scratch, const char *start, const char 
     };
     PyObject *whole = joined(parts, COUNT(parts));
     if (!whole)
-        return NULL;
+        return nullptr;
     Py_ssize_t head_size = PyBytes_Size(whole) - framing.size - strlen("\r\n") - length;
     const char *target_end = target.start + target.size, *mark = memchr(target.start, '?', target.size);
     return Py_BuildValue("s#Ns#NNnO", host, host_size, decoded(target.start, mark ? mark : target_end), method.start,
@@ -165,9 +165,9 @@ PyObject *whole_request(PyObject *Py_UNUSED(module), PyObject *args)
     if (!PyArg_ParseTuple(args, "SSn", &data, &told, &max_bytes))
         return finished(unusual());
     const char *start = PyBytes_AsString(data), *end = start + PyBytes_Size(data);
-    const char *head_end = end - start > max_bytes ? NULL : memmem(start, end - start, "\r\n\r\n", 4);
+    const char *head_end = end - start > max_bytes ? nullptr : memmem(start, end - start, "\r\n\r\n", 4);
     if (!head_end)
-        return finished(NULL);
+        return finished(nullptr);
     char *scratch = PyMem_Malloc(head_end - start);
     if (!scratch)
         return PyErr_NoMemory();

@@ -21,7 +21,7 @@ static PyMethodDef functions[] = {
     {"response_fields", response_fields, METH_O, "Return the fields of what message.read_response returns for a GET."},
     {"whole_request", whole_request, METH_VARARGS, "Read one complete request, and rewrite it for a Shortcut."},
     {"whole_response", whole_response, METH_VARARGS, "Return what an Exchange forwards of one complete response."},
-    {NULL, NULL, 0, NULL},
+    {nullptr, nullptr, 0, nullptr},
 };
 
 static struct PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_walk", .m_methods = functions};

@@ -20,11 +20,11 @@ typedef enum {
 
 extern PyObject *node_names[NAMES];
 
-/* Return NULL only with an exception set, which the callers look for at the end of each container. */
+/* Return nullptr only with an exception set, which the callers look for at the end of each container. */
 static inline PyObject *attribute(PyObject *node, Name name)
 {
     Name slot = name >= FIELDS ? name + (KEPT_FIELDS - FIELDS) : name;
-    PyObject *value = node && !PyErr_Occurred() ? PyObject_GetAttr(node, node_names[slot]) : NULL;
+    PyObject *value = node && !PyErr_Occurred() ? PyObject_GetAttr(node, node_names[slot]) : nullptr;
     if (value == Py_None && slot != name) {
         Py_DECREF(value);
         value = PyObject_GetAttr(node, node_names[name]);
@@ -58,7 +58,7 @@ static inline PyObject *child(PyObject *children, PyObject *key)
 /* Return a new reference to a field's name in FieldsV1. */
 static inline PyObject *field_name(PyObject *key)
 {
-    return PyUnicode_CheckExact(key) ? PyUnicode_Concat(node_names[FIELD], key) : NULL;
+    return PyUnicode_CheckExact(key) ? PyUnicode_Concat(node_names[FIELD], key) : nullptr;
 }
 
 /* Return a new reference to a list element's name in FieldsV1. `element_key` makes the unusual ones. */

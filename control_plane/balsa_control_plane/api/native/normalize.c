@@ -41,7 +41,7 @@ static int fill_struct(PyObject *out, PyObject *node, PyObject *value, PyObject 
         if (child && item == Py_None)
             continue;
         long type = number(child, TYPE);
-        PyObject *made = type < 0 ? NULL : normalized(child, type, item, leaf, depth + 1);
+        PyObject *made = type < 0 ? nullptr : normalized(child, type, item, leaf, depth + 1);
         if (made && (made == Py_None || (type != T_STRUCT && PyObject_Not(made) && is(child, DROP_EMPTY))))
             Py_DECREF(made);
         else if (set_new(out, key, made) < 0)
@@ -101,7 +101,7 @@ static int is_canonical(long type, PyObject *value)
     Py_ssize_t size;
     const char *text = PyUnicode_AsUTF8AndSize(value, &size);
     if (!text)
-        return unusual() != NULL;
+        return unusual() != nullptr;
     if (type == T_BYTES)
         return is_base64(text, size);
     return is_time(text, size, type == T_TIME ? "9999-19-39T29:59:59Z" : "9999-19-39T29:59:59.999999Z");
@@ -111,29 +111,29 @@ static PyObject *normalized(PyObject *node, long type, PyObject *value, PyObject
 {
     PyObject *out;
     if (value == Py_None || depth > MAX_DEPTH)
-        return NULL;
+        return nullptr;
     switch (type) {
     case T_STRING:
-        return PyUnicode_CheckExact(value) ? Py_NewRef(value) : NULL;
+        return PyUnicode_CheckExact(value) ? Py_NewRef(value) : nullptr;
     case T_INTEGER:
-        return fits(value, number(node, BITS)) ? Py_NewRef(value) : NULL;
+        return fits(value, number(node, BITS)) ? Py_NewRef(value) : nullptr;
     case T_BOOLEAN:
-        return PyBool_Check(value) ? Py_NewRef(value) : NULL;
+        return PyBool_Check(value) ? Py_NewRef(value) : nullptr;
     case T_ANY:
         return Py_NewRef(value);
     case T_STRUCT:
-        out = PyDict_CheckExact(value) ? PyDict_New() : NULL;
-        return out ? if_filled(out, fill_struct(out, node, value, leaf, depth)) : NULL;
+        out = PyDict_CheckExact(value) ? PyDict_New() : nullptr;
+        return out ? if_filled(out, fill_struct(out, node, value, leaf, depth)) : nullptr;
     case T_MAP:
-        out = PyDict_CheckExact(value) ? PyDict_New() : NULL;
-        return out ? if_filled(out, fill_map(out, attribute(node, ELEMENT), value, leaf, depth)) : NULL;
+        out = PyDict_CheckExact(value) ? PyDict_New() : nullptr;
+        return out ? if_filled(out, fill_map(out, attribute(node, ELEMENT), value, leaf, depth)) : nullptr;
     case T_ARRAY:
-        out = PyList_CheckExact(value) ? PyList_New(0) : NULL;
-        return out ? if_filled(out, fill_array(out, attribute(node, ELEMENT), value, leaf, depth)) : NULL;
+        out = PyList_CheckExact(value) ? PyList_New(0) : nullptr;
+        return out ? if_filled(out, fill_array(out, attribute(node, ELEMENT), value, leaf, depth)) : nullptr;
     }
     if (is_canonical(type, value))
         return Py_NewRef(value);
-    out = PyObject_CallFunctionObjArgs(leaf, node, value, NULL);
+    out = PyObject_CallFunctionObjArgs(leaf, node, value, nullptr);
     return out ? out : unusual(); /* the message would lack the path */
 }
 
@@ -141,6 +141,6 @@ PyObject *normalize(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *node, *value, *leaf;
     if (!PyArg_ParseTuple(args, "OOO", &node, &value, &leaf))
-        return NULL;
+        return nullptr;
     return finished(normalized(node, T_STRUCT, value, leaf, 0));
 }

@@ -21,9 +21,9 @@ static int is_before(PyObject *first, PyObject *second)
 {
     Py_ssize_t size, other_size;
     const char *one = PyUnicode_AsUTF8AndSize(first, &size);
-    const char *other = one ? PyUnicode_AsUTF8AndSize(second, &other_size) : NULL;
+    const char *other = one ? PyUnicode_AsUTF8AndSize(second, &other_size) : nullptr;
     if (!other)
-        return unusual() != NULL;
+        return unusual() != nullptr;
     if (strcmp(one, other) >= 0)
         return 0;
     if ((size == 1 && *one == '.') || (strncmp(one, "f:", 2) == 0 && strncmp(other, "f:", 2) == 0))
@@ -37,8 +37,8 @@ static int is_before(PyObject *first, PyObject *second)
 
 static int is_plainly_sorted(PyObject *tree)
 {
-    PyObject *key, *last = NULL;
-    for (Py_ssize_t at = 0; PyDict_Next(tree, &at, &key, NULL); last = key)
+    PyObject *key, *last = nullptr;
+    for (Py_ssize_t at = 0; PyDict_Next(tree, &at, &key, nullptr); last = key)
         if (!PyUnicode_CheckExact(key) || (last && !is_before(last, key)))
             return 0;
     return 1;
@@ -47,7 +47,7 @@ static int is_plainly_sorted(PyObject *tree)
 static int has_order(PyObject *tree, PyObject *keys)
 {
     PyObject *key;
-    for (Py_ssize_t at = 0, index = 0; PyDict_Next(tree, &at, &key, NULL); index++)
+    for (Py_ssize_t at = 0, index = 0; PyDict_Next(tree, &at, &key, nullptr); index++)
         if (index >= PyList_Size(keys) || PyList_GetItem(keys, index) != key)
             return 0;
     return 1;
@@ -58,7 +58,7 @@ static PyObject *with_sorted_keys(PyObject *tree, PyObject *sorted_keys)
 {
     if (is_plainly_sorted(tree))
         return Py_NewRef(tree);
-    PyObject *keys = PyObject_CallFunctionObjArgs(sorted_keys, tree, NULL), *made = NULL;
+    PyObject *keys = PyObject_CallFunctionObjArgs(sorted_keys, tree, nullptr), *made = nullptr;
     if (keys && PyList_CheckExact(keys))
         made = has_order(tree, keys) ? Py_NewRef(tree) : PyDict_New();
     for (Py_ssize_t at = 0; made && made != tree && at < PyList_Size(keys); at++) {
@@ -73,7 +73,7 @@ static PyObject *ordered(PyObject *tree, PyObject *sorted_keys, int depth)
 {
     if (!PyDict_CheckExact(tree) || !PyDict_Size(tree))
         return Py_NewRef(tree);
-    PyObject *made = depth <= MAX_DEPTH ? with_sorted_keys(tree, sorted_keys) : NULL, *key, *below;
+    PyObject *made = depth <= MAX_DEPTH ? with_sorted_keys(tree, sorted_keys) : nullptr, *key, *below;
     for (Py_ssize_t at = 0; made && PyDict_Next(tree, &at, &key, &below);) {
         PyObject *inner = ordered(below, sorted_keys, depth + 1);
         if (inner == below) {
@@ -93,5 +93,5 @@ static PyObject *ordered(PyObject *tree, PyObject *sorted_keys, int depth)
 PyObject *in_order(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *tree, *sorted_keys;
-    return PyArg_ParseTuple(args, "OO", &tree, &sorted_keys) ? finished(ordered(tree, sorted_keys, 0)) : NULL;
+    return PyArg_ParseTuple(args, "OO", &tree, &sorted_keys) ? finished(ordered(tree, sorted_keys, 0)) : nullptr;
 }

@@ -27,17 +27,17 @@ static int put_scalar(Key *key, PyObject *value)
         return !overflow && put(key, digits, (size_t)size);
     }
     Py_ssize_t size;
-    const char *text = value && PyUnicode_CheckExact(value) ? PyUnicode_AsUTF8AndSize(value, &size) : NULL;
+    const char *text = value && PyUnicode_CheckExact(value) ? PyUnicode_AsUTF8AndSize(value, &size) : nullptr;
     for (Py_ssize_t at = 0; text && at < size; at++)
         if ((unsigned char)text[at] < ' ' || text[at] == '"' || text[at] == '\\')
             return 0;
     return text && put(key, "\"", 1) && put(key, text, (size_t)size) && put(key, "\"", 1);
 }
 
-/* Return the key of an element that has all its key fields, or NULL without an exception. */
+/* Return the key of an element that has all its key fields, or nullptr without an exception. */
 static PyObject *usual_key(PyObject *element, PyObject *node)
 {
-    PyObject *names = PyDict_Check(element) ? attribute(node, KEY_NAMES) : NULL;
+    PyObject *names = PyDict_Check(element) ? attribute(node, KEY_NAMES) : nullptr;
     Py_ssize_t count = names ? PyTuple_Size(names) : 0;
     Key key = {.text = "k:", .size = 2};
     for (Py_ssize_t at = 0; at < count; at++) {
@@ -52,22 +52,22 @@ static PyObject *usual_key(PyObject *element, PyObject *node)
 PyObject *key_of(PyObject *element, PyObject *node, PyObject *element_key)
 {
     if (PyErr_Occurred())
-        return NULL;
+        return nullptr;
     PyObject *key = usual_key(element, node);
-    return key ? key : PyObject_CallFunctionObjArgs(element_key, element, node, NULL);
+    return key ? key : PyObject_CallFunctionObjArgs(element_key, element, node, nullptr);
 }
 
 PyObject *element_key(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *element, *node;
-    return PyArg_ParseTuple(args, "OO", &element, &node) ? finished(usual_key(element, node)) : NULL;
+    return PyArg_ParseTuple(args, "OO", &element, &node) ? finished(usual_key(element, node)) : nullptr;
 }
 
-/* Return a path with one more step, and give up the reference to the step, which may be NULL. */
+/* Return a path with one more step, and give up the reference to the step, which may be nullptr. */
 static PyObject *longer(PyObject *path, PyObject *step)
 {
     Py_ssize_t size = PyTuple_Size(path);
-    PyObject *made = step ? PyTuple_New(size + 1) : NULL;
+    PyObject *made = step ? PyTuple_New(size + 1) : nullptr;
     for (Py_ssize_t at = 0; made && at <= size; at++)
         PyTuple_SetItem(made, at, Py_NewRef(at < size ? PyTuple_GetItem(path, at) : step));
     Py_XDECREF(step);
@@ -127,10 +127,10 @@ PyObject *flatten(PyObject *Py_UNUSED(module), PyObject *args)
     PyObject *value, *node, *path;
     Flattening walk;
     if (!PyArg_ParseTuple(args, "OOO!OO", &value, &node, &PyTuple_Type, &path, &walk.present, &walk.element_key))
-        return NULL;
+        return nullptr;
     if (!(walk.found = PyDict_New()))
-        return NULL;
-    int status = flatten_into(&walk, value, node == Py_None ? NULL : node, path);
+        return nullptr;
+    int status = flatten_into(&walk, value, node == Py_None ? nullptr : node, path);
     return finished(if_filled(walk.found, PyErr_Occurred() ? -1 : status));
 }
 
@@ -154,8 +154,8 @@ static int read_paths(PyObject *found, PyObject *tree, PyObject *path)
 
 PyObject *paths_of(PyObject *Py_UNUSED(module), PyObject *tree)
 {
-    PyObject *root = PyDict_Check(tree) ? PyTuple_New(0) : NULL, *found = root ? PyFrozenSet_New(NULL) : NULL;
-    found = found ? if_filled(found, read_paths(found, tree, root)) : NULL;
+    PyObject *root = PyDict_Check(tree) ? PyTuple_New(0) : nullptr, *found = root ? PyFrozenSet_New(nullptr) : nullptr;
+    found = found ? if_filled(found, read_paths(found, tree, root)) : nullptr;
     Py_XDECREF(root);
     return finished(found);
 }
@@ -181,7 +181,7 @@ static int add_path(PyObject *tree, PyObject *path)
 
 PyObject *tree_of(PyObject *Py_UNUSED(module), PyObject *paths)
 {
-    PyObject *iterator = PyObject_GetIter(paths), *tree = iterator ? PyDict_New() : NULL, *path;
+    PyObject *iterator = PyObject_GetIter(paths), *tree = iterator ? PyDict_New() : nullptr, *path;
     while (tree && (path = PyIter_Next(iterator))) {
         tree = if_filled(tree, add_path(tree, path));
         Py_DECREF(path);

@@ -38,10 +38,10 @@ static PyObject *copied_list(PyObject *list, int depth)
 static PyObject *copied(PyObject *value, int depth)
 {
     if (PyDict_CheckExact(value))
-        return depth <= MAX_DEPTH ? copied_dict(value, depth) : NULL;
+        return depth <= MAX_DEPTH ? copied_dict(value, depth) : nullptr;
     if (PyList_CheckExact(value))
-        return depth <= MAX_DEPTH ? copied_list(value, depth) : NULL;
-    return PyUnicode_CheckExact(value) || is_plain_scalar(value) ? Py_NewRef(value) : NULL;
+        return depth <= MAX_DEPTH ? copied_list(value, depth) : nullptr;
+    return PyUnicode_CheckExact(value) || is_plain_scalar(value) ? Py_NewRef(value) : nullptr;
 }
 
 PyObject *copy(PyObject *Py_UNUSED(module), PyObject *value)
@@ -59,7 +59,7 @@ static Py_ssize_t count_keys(PyObject *value, PyTypeObject *unwanted, int depth)
     if (PyUnicode_CheckExact(value))
         return 0;
     if (PyDict_Check(value))
-        for (Py_ssize_t at = 0; below >= 0 && PyDict_Next(value, &at, NULL, &item); count += below + 1)
+        for (Py_ssize_t at = 0; below >= 0 && PyDict_Next(value, &at, nullptr, &item); count += below + 1)
             below = count_keys(item, unwanted, depth + 1);
     else if (PyList_Check(value))
         for (Py_ssize_t at = 0; below >= 0 && at < PyList_Size(value); at++, count += below)
@@ -71,11 +71,11 @@ PyObject *lacks_type(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *value, *type;
     if (!PyArg_ParseTuple(args, "OO!", &value, &PyType_Type, &type))
-        return NULL;
+        return nullptr;
     return PyBool_FromLong(count_keys(value, (PyTypeObject *)type, 0) >= 0);
 }
 
-/* Return the quote that ends the string that begins at `start`, or NULL. */
+/* Return the quote that ends the string that begins at `start`, or nullptr. */
 static const char *closing_quote(const char *start, const char *end)
 {
     for (const char *at = start; (at = memchr(at, '"', (size_t)(end - at))); at++) {
@@ -85,7 +85,7 @@ static const char *closing_quote(const char *start, const char *end)
         if ((at - plain) % 2 == 0)
             return at;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* JSON has one colon outside its strings for each key. */
@@ -95,13 +95,13 @@ PyObject *has_every_key(PyObject *Py_UNUSED(module), PyObject *args)
     const char *text;
     Py_ssize_t size, colons = 0;
     if (!PyArg_ParseTuple(args, "Oy#", &value, &text, &size))
-        return NULL;
+        return nullptr;
     for (const char *at = text, *end = text + size; at < end; at++)
         if (*at == ':')
             colons++;
         else if (*at == '"' && !(at = closing_quote(at + 1, end)))
             Py_RETURN_FALSE;
-    return PyBool_FromLong(colons == count_keys(value, NULL, 0));
+    return PyBool_FromLong(colons == count_keys(value, nullptr, 0));
 }
 
 /* Tell whether a text is padded base64 on one line. Blocks of a fixed size let the compiler use vectors. */

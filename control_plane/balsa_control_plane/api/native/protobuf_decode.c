@@ -47,7 +47,7 @@ static int read_token(Span *data, Token *token)
 
 static PyObject *string_of(const Token *token)
 {
-    PyObject *text = PyUnicode_DecodeUTF8((const char *)token->content.at, token->value, NULL);
+    PyObject *text = PyUnicode_DecodeUTF8((const char *)token->content.at, token->value, nullptr);
     return text ? text : unusual();
 }
 
@@ -55,7 +55,7 @@ static PyObject *value_of(PyObject *field, const Token *token, int depth)
 {
     long kind = number_of(field, KIND);
     if (token->wire != (kind == INTEGER || kind == BOOLEAN ? WIRE_VARINT : WIRE_BYTES))
-        return NULL;
+        return nullptr;
     switch (kind) {
     case STRING:
         return string_of(token);
@@ -70,7 +70,7 @@ static PyObject *value_of(PyObject *field, const Token *token, int depth)
         return PyObject_CallFunction(
             MEMBER(MEMBER(field, NESTED), DECODER), "y#", token->content.at, (Py_ssize_t)token->value);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Return the list or dict under a name, borrowed; it is made if it is not there. */
@@ -78,9 +78,9 @@ static PyObject *container(PyObject *out, PyObject *name, int is_map)
 {
     PyObject *found = PyDict_GetItem(out, name);
     if (found)
-        return (is_map ? PyDict_CheckExact(found) : PyList_CheckExact(found)) ? found : NULL;
+        return (is_map ? PyDict_CheckExact(found) : PyList_CheckExact(found)) ? found : nullptr;
     found = is_map ? PyDict_New() : PyList_New(0);
-    return set_new(out, name, found) < 0 ? NULL : found;
+    return set_new(out, name, found) < 0 ? nullptr : found;
 }
 
 /* Take an entry of a map as Go writes it: a key, a value, and nothing else. */
@@ -92,8 +92,8 @@ static int take_entry(PyObject *out, PyObject *field, const Token *token, int de
         first.number != ENTRY_KEY || first.wire != WIRE_BYTES || second.number != ENTRY_VALUE)
         return -1;
     PyObject *map = container(out, MEMBER(field, NAME), 1);
-    PyObject *key = map ? string_of(&first) : NULL;
-    PyObject *value = key ? value_of(field, &second, depth) : NULL;
+    PyObject *key = map ? string_of(&first) : nullptr;
+    PyObject *value = key ? value_of(field, &second, depth) : nullptr;
     int status = value && value != Py_None ? PyDict_SetItem(map, key, value) : -1;
     Py_XDECREF(key);
     Py_XDECREF(value);
@@ -149,15 +149,15 @@ static int take_all(PyObject *out, PyObject *by_number, Span data, int depth)
 
 static PyObject *message_of(PyObject *plan, Span data, int depth)
 {
-    PyObject *out = depth <= MAX_DEPTH ? PyDict_New() : NULL;
-    return out ? if_filled(out, take_all(out, MEMBER(plan, BY_NUMBER), data, depth)) : NULL;
+    PyObject *out = depth <= MAX_DEPTH ? PyDict_New() : nullptr;
+    return out ? if_filled(out, take_all(out, MEMBER(plan, BY_NUMBER), data, depth)) : nullptr;
 }
 
 PyObject *decode_message(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *plan, *data;
     if (!PyArg_ParseTuple(args, "O!S", &PyTuple_Type, &plan, &data))
-        return NULL;
+        return nullptr;
     const uint8_t *start = (const uint8_t *)PyBytes_AsString(data);
     return finished(message_of(plan, (Span){start, start + PyBytes_Size(data)}, 0));
 }

@@ -6,7 +6,7 @@ static int put_fields(Buffer *out, PyObject *plan, PyObject *obj, int depth);
 static int put_string(Buffer *out, long number, PyObject *value)
 {
     Py_ssize_t size;
-    const char *text = PyUnicode_CheckExact(value) ? PyUnicode_AsUTF8AndSize(value, &size) : NULL;
+    const char *text = PyUnicode_CheckExact(value) ? PyUnicode_AsUTF8AndSize(value, &size) : nullptr;
     if (text)
         return put_bytes(out, number, text, size);
     unusual();
@@ -30,7 +30,7 @@ static int put_message(Buffer *out, long number, PyObject *plan, PyObject *value
 
 static int put_by_python(Buffer *out, long number, PyObject *encoder, PyObject *value)
 {
-    PyObject *made = PyObject_CallFunctionObjArgs(encoder, value, NULL);
+    PyObject *made = PyObject_CallFunctionObjArgs(encoder, value, nullptr);
     int status = made && PyBytes_Check(made) ? put_bytes(out, number, PyBytes_AsString(made), PyBytes_Size(made)) : -1;
     Py_XDECREF(made);
     return status;
@@ -127,7 +127,7 @@ static int put_fields(Buffer *out, PyObject *plan, PyObject *obj, int depth)
         return -1;
     PyObject *by_name = MEMBER(plan, BY_NAME), *inlined = MEMBER(plan, INLINED);
     if (!PyList_Size(inlined))
-        return put_known(out, by_name, obj, NULL, depth);
+        return put_known(out, by_name, obj, nullptr, depth);
     PyObject *rest = PyDict_New();
     int status = rest && put_known(out, by_name, obj, rest, depth) == 0 ? put_inlined(out, inlined, rest, depth) : -1;
     Py_XDECREF(rest);
@@ -138,9 +138,9 @@ PyObject *encode_message(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *plan, *obj;
     if (!PyArg_ParseTuple(args, "O!O", &PyTuple_Type, &plan, &obj))
-        return NULL;
-    Buffer out = {NULL, 0, 0};
-    PyObject *made = put_fields(&out, plan, obj, 0) < 0 ? NULL : PyBytes_FromStringAndSize(out.data, out.size);
+        return nullptr;
+    Buffer out = {nullptr, 0, 0};
+    PyObject *made = put_fields(&out, plan, obj, 0) < 0 ? nullptr : PyBytes_FromStringAndSize(out.data, out.size);
     PyMem_Free(out.data);
     return finished(made);
 }

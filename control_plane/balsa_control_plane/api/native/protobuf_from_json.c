@@ -123,11 +123,11 @@ static Field field_of(PyObject *by_name, Span name)
     if (found[slot].by_name == by_name && found[slot].size == size && !memcmp(found[slot].name, name.at, size))
         return found[slot].field;
     PyObject *key = PyUnicode_DecodeUTF8(name.at, size, "replace");
-    PyObject *plan = key ? PyDict_GetItem(by_name, key) : NULL;
-    const char *spelled = plan ? PyUnicode_AsUTF8AndSize(MEMBER(plan, NAME), &size) : NULL;
+    PyObject *plan = key ? PyDict_GetItem(by_name, key) : nullptr;
+    const char *spelled = plan ? PyUnicode_AsUTF8AndSize(MEMBER(plan, NAME), &size) : nullptr;
     Py_XDECREF(key);
     if (!spelled)
-        return (Field){NULL, 0, 0, 0};
+        return (Field){nullptr, 0, 0, 0};
     Field field = {plan, number_of(plan, NUMBER), number_of(plan, KIND), number_of(plan, SHAPE)};
     PyObject *before = found[slot].by_name;
     found[slot].by_name = Py_NewRef(by_name); /* which keeps the field and its name alive */
@@ -148,9 +148,9 @@ static int put_parsed(Walk *walk, long number, PyObject *field, Span *text, int 
 {
     Span plain;
     const char *start = text->at;
-    PyObject *value = NULL;
+    PyObject *value = nullptr;
     if (take_plain(text, &plain))
-        value = PyUnicode_DecodeUTF8(plain.at, plain.end - plain.at, NULL);
+        value = PyUnicode_DecodeUTF8(plain.at, plain.end - plain.at, nullptr);
     else if (skip_value(text) == 0)
         value = PyObject_CallFunction(walk->parse, "y#", start, (Py_ssize_t)(text->at - start));
     if (!value) {
@@ -188,7 +188,7 @@ static int put_one(Walk *walk, long number, const Field *field, Span *text, int 
     if (kind != MESSAGE)
         return put_parsed(walk, number, field->plan, text, depth);
     size_t start = open_nested(out, number);
-    if (!start || put_object(walk, MEMBER(field->plan, NESTED), NULL, text, depth + 1) < 0)
+    if (!start || put_object(walk, MEMBER(field->plan, NESTED), nullptr, text, depth + 1) < 0)
         return -1;
     return close_nested(out, start);
 }
@@ -231,7 +231,7 @@ static int put_member(Walk *walk, const Level *level, Span *text, int depth)
     Field field = field_of(level->by_name, name);
     for (const Level *outer = level->outer; field.plan && outer; outer = outer->outer)
         if (field_of(outer->by_name, name).plan)
-            field.plan = NULL;
+            field.plan = nullptr;
     if (field.plan)
         return put_field(walk, &field, text, depth);
     return PyErr_Occurred() ? -1 : skip_value(text);
@@ -274,12 +274,12 @@ static int put_object(Walk *walk, PyObject *plan, const Level *outer, Span *text
 PyObject *encode_json(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *plan, *json;
-    Walk walk = {{NULL, 0, 0}, NULL};
+    Walk walk = {{nullptr, 0, 0}, nullptr};
     if (!PyArg_ParseTuple(args, "O!SO", &PyTuple_Type, &plan, &json, &walk.parse))
-        return NULL;
+        return nullptr;
     Span text = {PyBytes_AsString(json), PyBytes_AsString(json) + PyBytes_Size(json)};
-    int is_whole = put_object(&walk, plan, NULL, &text, 0) == 0 && text.at == text.end;
-    PyObject *made = is_whole ? PyBytes_FromStringAndSize(walk.out.data, walk.out.size) : NULL;
+    int is_whole = put_object(&walk, plan, nullptr, &text, 0) == 0 && text.at == text.end;
+    PyObject *made = is_whole ? PyBytes_FromStringAndSize(walk.out.data, walk.out.size) : nullptr;
     PyMem_Free(walk.out.data);
     return finished(made);
 }

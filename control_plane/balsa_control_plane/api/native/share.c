@@ -45,7 +45,7 @@ static int same_dict(PyObject *one, PyObject *other)
     return PyDict_Size(one) == PyDict_Size(other);
 }
 
-/* Return the table's part that is the same as this one. If it has none, it gets this one, and NULL is returned. */
+/* Return the table's part that is the same as this one. If it has none, it gets this one, and nullptr is returned. */
 static PyObject *known(PyObject *part, uint64_t hash, int (*same)(PyObject *, PyObject *))
 {
     PyObject **slot = &table[mixed(hash, (uintptr_t)Py_TYPE(part)) % SLOTS], *before = *slot;
@@ -53,7 +53,7 @@ static PyObject *known(PyObject *part, uint64_t hash, int (*same)(PyObject *, Py
         return before;
     *slot = Py_NewRef(part);
     Py_XDECREF(before);
-    return NULL;
+    return nullptr;
 }
 
 static PyObject *shared(PyObject *part, int depth);
@@ -65,13 +65,13 @@ static PyObject *shared_dict(PyObject *dict, int depth)
     uint64_t hash = 0;
     int is_new = 0;
     while (PyDict_Next(dict, &at, &key, &value)) {
-        PyObject *found = PyUnicode_CheckExact(key) ? shared(value, depth + 1) : NULL;
+        PyObject *found = PyUnicode_CheckExact(key) ? shared(value, depth + 1) : nullptr;
         if (!found || (found != value && PyDict_SetItem(dict, key, found) < 0)) /* the keys stay as they are */
             is_new = 1;
         else
             hash = mixed(mixed(hash, (uint64_t)PyObject_Hash(key)), (uintptr_t)found);
     }
-    return is_new ? NULL : known(dict, hash, same_dict);
+    return is_new ? nullptr : known(dict, hash, same_dict);
 }
 
 static PyObject *shared_list(PyObject *list, int depth)
@@ -85,10 +85,10 @@ static PyObject *shared_list(PyObject *list, int depth)
         else
             hash = mixed(hash, (uintptr_t)found);
     }
-    return is_new ? NULL : known(list, hash, same_list);
+    return is_new ? nullptr : known(list, hash, same_list);
 }
 
-/* Return a borrowed part that can stand for this one, or NULL if none is known. */
+/* Return a borrowed part that can stand for this one, or nullptr if none is known. */
 static PyObject *shared(PyObject *part, int depth)
 {
     if (part == Py_None || PyBool_Check(part))
@@ -96,17 +96,17 @@ static PyObject *shared(PyObject *part, int depth)
     if (PyLong_CheckExact(part) || (PyUnicode_CheckExact(part) && PyUnicode_GetLength(part) <= MAX_TEXT_CHARS))
         return known(part, (uint64_t)PyObject_Hash(part), same_scalar);
     if (depth > MAX_DEPTH)
-        return NULL;
+        return nullptr;
     if (PyDict_CheckExact(part))
         return shared_dict(part, depth);
-    return PyList_CheckExact(part) ? shared_list(part, depth) : NULL;
+    return PyList_CheckExact(part) ? shared_list(part, depth) : nullptr;
 }
 
 PyObject *share(PyObject *module, PyObject *value)
 {
     (void)module;
     PyObject *found = shared(value, 0);
-    return PyErr_Occurred() ? NULL : Py_NewRef(found ? found : value);
+    return PyErr_Occurred() ? nullptr : Py_NewRef(found ? found : value);
 }
 
 /* Drop the parts that only the table still has. Dropping a container can make its children such parts. */

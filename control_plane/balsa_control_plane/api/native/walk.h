@@ -1,12 +1,12 @@
 /* What the files of the extension share.
  *
- * A walk returns a new reference, or NULL (an int: 0, or -1). NULL with an exception set is that exception. NULL
- * without one means that the input is unusual and left to Python.
+ * A walk returns a new reference, or nullptr (an int: 0, or -1). nullptr with an exception set is that exception.
+ * nullptr without one means that the input is unusual and left to Python.
  */
 #pragma once
 
-#define Py_LIMITED_API 0x030B0000 /* one binary for Python 3.11 and all later ones */
-#define PY_SSIZE_T_CLEAN
+/* One binary serves every Python. From the limited API 3.12 on, each Py_INCREF would be a function call. */
+#define Py_LIMITED_API 0x030B0000
 #include <Python.h>
 #include <stdint.h>
 #include <string.h>
@@ -45,10 +45,10 @@ static inline PyObject *finished(PyObject *result)
 static inline void *unusual(void)
 {
     PyErr_Clear();
-    return NULL;
+    return nullptr;
 }
 
-/* Set a key, and give up the reference to the value, which may be the NULL of a failed walk. */
+/* Set a key, and give up the reference to the value, which may be the nullptr of a failed walk. */
 static inline int set_new(PyObject *dict, PyObject *key, PyObject *value)
 {
     int status = value ? PyDict_SetItem(dict, key, value) : -1;
