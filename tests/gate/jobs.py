@@ -16,7 +16,6 @@ from tests.support import privileges, rootless_first, tiers
 from tests.support.imitation import container
 
 REPORTS = Path("build/reports")
-_NEWEST_PYTHON = "python3.14"  # for 3.15, Debian 12 would have to compile orjson
 _SMALL_BENCH = ("env", "BENCH_SCALE=0.02", sys.executable, "-m", "bench")
 _FIRST_STEPS = (
     "tests/e2e/test_first_session.py",
@@ -162,8 +161,7 @@ def _with_versions(versions: str, cores: int) -> Job:
         f"VERSIONS={versions}",
         f"PYTEST_ADDOPTS={shlex.join(_options(name, Path.cwd()))}",
     ]
-    python = ["env", f"PYTHON={_NEWEST_PYTHON}"] if versions == "newest" else []
-    command = [*container.prefix("root", "--archive", "--online"), *python, *make]
+    command = [*container.prefix("root", "--archive", "--online"), *make]
     return Job(name, command, has_cluster=True, processes=cores)
 
 

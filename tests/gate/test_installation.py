@@ -11,7 +11,7 @@ pytestmark = pytest.mark.costly
 _SCRIPT = Path(__file__).parents[2] / ".ci/run"
 _RECENT = {
     "buildah": "buildah version 1.33.0 (image-spec 1.1.0, runtime-spec 1.1.0)",
-    "go": "go version go1.26.8 linux/amd64",
+    "go": "go version go1.27.5 linux/amd64",
     "helm": "v3.19.0",
     "kubectl": "Client Version: v1.33.4",
     "python3.14": "",
@@ -41,6 +41,7 @@ def test_only_an_outdated_program_is_replaced_and_only_once(tmp_path, old):
         _write(tmp_path / "bin" / name, script)
     _write(tmp_path / ".venv/bin/python", "\n".join(f"command -v {each}" for each in _RECENT))
     shutil.copytree(_SCRIPT.parent, tmp_path / ".ci")
+    (tmp_path / ".python-version").write_text("3.14\n")
 
     for installs in (bool(old), False):
         lines = subprocess.check_output(
