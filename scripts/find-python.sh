@@ -9,7 +9,7 @@ system=${1:-/usr/bin/python3}
 exec 2>/dev/null
 
 is_supported() {
-  "$1" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))'
+  "$1" -c 'import sys; sys.exit(not (3, 14) <= sys.version_info < (3, 16))'
 }
 
 # The locked orjson's wheel for Python 3.15 needs glibc 2.39. Without a wheel, pip would need Rust.
@@ -29,7 +29,7 @@ has_pip_and_headers() {
 }
 
 for condition in has_wheels true; do
-  for python in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do
+  for python in python3.15 python3.14 python3; do
     if is_supported "$python" && "$condition" "$python"; then
       if is_slow "$python" && is_supported "$system" && has_pip_and_headers "$system"; then
         python=$system

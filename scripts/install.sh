@@ -3,7 +3,7 @@
 #
 #   scripts/install.sh run PYTHON       install Balsa itself
 #   scripts/install.sh test|dev|docs    add the tools for `make test`, for all development, or for the manual
-#   scripts/install.sh is-intact        succeed if .venv is complete, was installed here, and still has its Python
+#   scripts/install.sh is-intact        succeed if .venv is complete, was installed here, and has a supported Python
 #   scripts/install.sh lock [FLAG...]   write requirements.lock; the flags go to `uv pip compile`
 #
 # VERSIONS chooses the dependencies' versions: locked (the default), lowest or newest.
@@ -75,11 +75,12 @@ was_installed_here() {
 }
 
 # An upgrade of the system can remove the virtual environment's Python, or point the link `python3` to another
-# version, which does not find the installed packages.
+# version, which does not find the installed packages. An earlier release may have used a Python that is too old.
 has_its_python() {
   [ -x $VENV_PYTHON ] || return
   program=$(readlink -f $VENV_PYTHON 2>/dev/null)
   case $program in
+    */python3.1[0-3]) false ;;
     */python3.[0-9][0-9]) [ -d ".venv/lib/${program##*/}" ] ;;
   esac
 }
@@ -118,17 +119,17 @@ pin_lowest_if_wanted() {
 }
 
 write_lock() {
-  resolve '' --all-extras --universal --python-version 3.11 --output-file requirements.lock "$@"
+  resolve '' --all-extras --universal --python-version 3.14 --output-file requirements.lock "$@"
 }
 
 # ---- Messages
 
 explain_missing_python() {
-  echo "Balsa needs Python 3.11 to 3.15, and none is on the PATH. To get one with uv, run:"
+  echo "Balsa needs Python 3.14 or 3.15, and none is on the PATH. To get one with uv, run:"
   if ! quietly command -v uv; then
     echo "  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH=\"\$HOME/.local/bin:\$PATH\""
   fi
-  echo "  uv python install 3.13 && make $GOALS PYTHON=\"\$(uv python find 3.13)\""
+  echo "  uv python install 3.14 && make $GOALS PYTHON=\"\$(uv python find 3.14)\""
   exit 1
 } >&2
 

@@ -24,7 +24,7 @@ PYTHON = """#!/bin/sh
 echo "$*" >> {log}
 case "$*" in
 "-c import ensurepip"*) test ! -e without-venv ;;
-"-c import sys; print"*) echo python3.12 ;;
+"-c import sys; print"*) echo python3.14 ;;
 "-m venv .venv") test ! -e without-venv && mkdir -p .venv/bin && cp "$0" .venv/bin/python ;;
 "-m pip --version") test -e .venv/pip || test ! -e .venv/without-pip ;;
 "-m pip install"*)
@@ -117,14 +117,19 @@ def test_a_copy_whose_path_ends_the_original_path_is_installed_anew(checkout: Ch
 
 
 @pytest.mark.parametrize(
-    ("target", "expected"),
-    [("removed", INSTALLED), ("python3.12", INSTALLED), ("python3.11", [".venv/bin/balsa up"])],
+    ("installed", "target", "expected"),
+    [
+        ("python3.14", "removed", INSTALLED),
+        ("python3.14", "python3.15", INSTALLED),
+        ("python3.13", "python3.13", INSTALLED),
+        ("python3.14", "python3.14", [".venv/bin/balsa up"]),
+    ],
 )
-def test_an_installation_that_has_lost_its_python_is_replaced(checkout, target: str, expected: list) -> None:
+def test_an_installation_without_its_supported_python_is_replaced(checkout, installed, target, expected):
     checkout.make("up")
     link = checkout.directory / ".venv/bin/python"
-    (checkout.directory / ".venv/lib/python3.11").mkdir(parents=True)
-    for name in ("python3.11", "python3.12"):
+    (checkout.directory / ".venv/lib" / installed).mkdir(parents=True)
+    for name in ("python3.13", "python3.14", "python3.15"):
         shutil.copy(link, checkout.directory / name)
     link.unlink()
     link.symlink_to(checkout.directory / target)
@@ -176,10 +181,10 @@ def test_two_makes_install_once(checkout):
 
 def test_what_to_type_without_venv_or_python(checkout: Checkout) -> None:
     (checkout.directory / "without-venv").touch()
-    assert "  sudo apt-get install -y python3.12-venv && make up\n" in checkout.make("up").stderr
+    assert "  sudo apt-get install -y python3.14-venv && make up\n" in checkout.make("up").stderr
     checkout.python = ""
     assert (
-        '  uv python install 3.13 && make up PYTHON="$(uv python find 3.13)"\n' in checkout.make("up").stderr
+        '  uv python install 3.14 && make up PYTHON="$(uv python find 3.14)"\n' in checkout.make("up").stderr
     )
 
 
