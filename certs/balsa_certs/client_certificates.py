@@ -12,11 +12,8 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Sequence
-from typing import Any
 
 from balsa_certs import openssl
-
-_DER = 2  # ssl's encodings have no public name before Python 3.13
 
 _let_through = openssl.Verify(lambda store, argument: 1)  # OpenSSL keeps its address: it must stay
 
@@ -49,17 +46,9 @@ def shown_by_client(tls: ssl.SSLObject) -> tuple[bytes, ...]:
     own = tls.getpeercert(binary_form=True)
     if own is None:
         return ()
-    public = getattr(tls, "get_unverified_chain", None)  # since Python 3.13
-    if public is not None:
-        return tuple(public())
-    chain: list[Any] = tls._sslobj.get_unverified_chain() or []  # type: ignore[attr-defined]
-    return tuple(each.public_bytes(_DER) for each in chain) or (own,)
+    return tuple(tls.get_unverified_chain())
 
 
 def trust_anchor(tls: ssl.SSLObject) -> bytes | None:
     """Return the trusted CA certificate, as DER, against which the handshake has verified the peer, if any."""
-    public = getattr(tls, "get_verified_chain", None)  # since Python 3.13
-    if public is not None:
-        return next(reversed(public()), None)
-    chain: list[Any] = tls._sslobj.get_verified_chain() or []  # type: ignore[attr-defined]
-    return chain[-1].public_bytes(_DER) if chain else None
+    return next(reversed(tls.get_verified_chain()), None)

@@ -1,4 +1,4 @@
-"""The Linux system calls that Python 3.11's `os` lacks, each raising OSError.
+"""The Linux system calls that `os` lacks in some or all builds of Python. Each raises OSError.
 
 Only the standard library is used and nothing is loaded lazily: the pod shim imports this before it leaves the
 host's filesystem. The numbers are the kernel's ABI (include/uapi/linux/{sched,mount,prctl,capability}.h).

@@ -6,11 +6,9 @@ import _ssl
 import asyncio
 import ctypes.util
 import ssl
-import sys
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
@@ -190,11 +188,7 @@ def test_the_trust_anchor_is_the_end_of_the_verified_chain(tmp_path: Path, has_c
     for side in (client.wrap_bio(to_client, to_server, server_hostname="localhost"), theirs) * 3:
         with suppress(ssl.SSLWantReadError):
             side.do_handshake()
-    expected = ROOT.der if has_certificate else None
-    assert trust_anchor(theirs) == expected
-    of_python_3_13 = Mock(["get_verified_chain"])
-    of_python_3_13.get_verified_chain.return_value = [USER.der, ROOT.der] if has_certificate else []
-    assert trust_anchor(of_python_3_13) == expected
+    assert trust_anchor(theirs) == (ROOT.der if has_certificate else None)
 
 
 def offered_groups(context: ssl.SSLContext) -> list[int]:
@@ -216,8 +210,6 @@ def test_keys_are_exchanged_over_curves_alone() -> None:
 @pytest.mark.parametrize("curve", ["X25519", "prime256v1", "secp384r1"])
 async def test_a_client_that_knows_one_curve_is_served(trusting: ssl.SSLContext, curve: str) -> None:
     client = client_context_of(ROOT.pem)
-    if curve == "X25519" and sys.version_info < (3, 11, 5):
-        pytest.skip("Python before 3.11.5 cannot choose X25519")
     client.set_ecdh_curve(curve)
     assert await shown(trusting, client) == ()
 
@@ -297,13 +289,6 @@ def test_servers_demand_tls_1_3_and_clients_1_2_unless_told_otherwise(tmp_path: 
 async def test_a_kubeconfig_shows_its_certificate(trusting: ssl.SSLContext) -> None:
     config = KubeConfig("https://localhost", ROOT.pem, USER.pem, USER.key_pem)
     assert await shown(trusting, config.ssl_context()) == (USER.der,)
-
-
-def test_a_newer_python_tells_the_chain_itself() -> None:
-    tls = SimpleNamespace(
-        getpeercert=lambda binary_form: b"own", get_unverified_chain=lambda: [b"own", b"ca"]
-    )
-    assert shown_by_client(tls) == (b"own", b"ca")
 
 
 @pytest.mark.parametrize("implementation", ["cpython", "pypy"])

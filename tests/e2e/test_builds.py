@@ -235,7 +235,7 @@ def test_the_tutorials_application_follows_its_edits(user, tmp_path):
         tmp_path / "log",
     )
     edit("balsa.yaml", "8080", str(port))
-    user.load("python:3.13-slim", images.python_layer())
+    user.load("python:3.15-slim", images.python_layer())
     with log.open("w") as out, user.start("up", "--watch", *SMALL, out=out, cwd=project) as watching:
         try:
             printed("watching for edits")

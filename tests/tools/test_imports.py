@@ -42,14 +42,13 @@ NOT_FOR_KEYS = {
     "balsa_tools.commands.store.grammar",
     "http.client",
 }
-BY_ARGPARSE = {"dataclasses"} if sys.version_info >= (3, 14) else set()  # for its colours
 
 
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "needed", "unwanted"),
     [
-        ("--help", "argparse", {*WITHOUT_REQUESTS, "dataclasses", "json", "msgspec"} - BY_ARGPARSE),
+        ("--help", "argparse", {*WITHOUT_REQUESTS, "json", "msgspec"}),
         ("env", "balsa_launcher.store_access", WITHOUT_REQUESTS),
         ("status", "balsa_tools.commands.status", NEVER),
         ("store get --help", "balsa_tools.commands.store.keys", NOT_FOR_KEYS),

@@ -34,7 +34,7 @@ def empty_caches() -> None:
     shared pages, by reusing the objects on the free lists and by decrementing the reference count of each
     name that it evicts from the cache."""
     gc.collect()
-    getattr(sys, "_clear_internal_caches" if sys.version_info >= (3, 13) else "_clear_type_cache")()
+    sys._clear_internal_caches()
 
 
 def fill_holes() -> None:

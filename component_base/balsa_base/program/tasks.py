@@ -23,8 +23,8 @@ async def gather_all[T](*work: Awaitable[T]) -> list[T]:
 async def shielded[T](future: asyncio.Future[T]) -> T:
     """Return the result of a future, which keeps running if the caller is cancelled.
 
-    Use this instead of `asyncio.shield` if other code handles an error that comes after the cancellation. From
-    Python 3.14 on, `asyncio.shield` logs such an error as unhandled.
+    Use this instead of `asyncio.shield` if other code handles an error that comes after the cancellation.
+    `asyncio.shield` logs such an error as unhandled.
     """
     await asyncio.wait([future])
     return future.result()

@@ -1,4 +1,4 @@
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY app.py /app/
 USER 1000
 CMD ["python3", "/app/app.py"]

@@ -265,7 +265,7 @@ class PodWorker:
         now_s, self._has_timer = self._parts.clock.wall(), wake_at_s is not None
         wait_s = RESYNC_S if wake_at_s is None else min(max(wake_at_s - now_s, 0.0) + 0.001, RESYNC_S)
         with suppress(TimeoutError):
-            async with asyncio.timeout(wait_s):  # not wait_for, which can lose a cancellation before 3.12
+            async with asyncio.timeout(wait_s):
                 await self._wake.wait()
 
     # ---- actions

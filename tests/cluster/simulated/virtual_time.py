@@ -27,7 +27,7 @@ class VirtualTime:
         self._order = itertools.count()
         self._replace(patch, "monotonic", lambda: START_S + self.elapsed_s)
         self._replace(patch, "time", lambda: EPOCH_S + self.elapsed_s)
-        self._replace(patch, "time_ns", lambda: int(time.time() * 1e9))  # logging's clock since Python 3.13
+        self._replace(patch, "time_ns", lambda: int(time.time() * 1e9))  # logging's clock
         self._replace(patch, "sleep", self.sleep)
         patch.setattr(overload, "slowdown", lambda: 1.0)
         self._take_over_asyncio(patch)

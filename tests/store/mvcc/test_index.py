@@ -38,7 +38,7 @@ def test_the_collector_knows_of_nothing_that_holds_many_keys() -> None:
 
 
 def watched(index: KeyIndex) -> list[object]:
-    """From Python 3.14 on every dict is tracked, until the store's housekeeping freezes it."""
+    """Every dict is tracked, until the store's housekeeping freezes it."""
     entries = [each for shard in index._shards for each in shard.values()]
     return entries if gc.is_tracked({}) else [*index._shards, *entries]
 
