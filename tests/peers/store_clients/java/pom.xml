@@ -5,6 +5,12 @@
   <artifactId>store-clients</artifactId>
   <version>0</version>
   <packaging>pom</packaging>
+  <prerequisites>
+    <maven>3.10</maven>
+  </prerequisites>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <profiles>
     <profile>
       <id>Jetcd</id>
@@ -12,7 +18,7 @@
         <dependency>
           <groupId>io.etcd</groupId>
           <artifactId>jetcd-core</artifactId>
-          <version>0.8.6</version>
+          <version>0.8.7</version>
         </dependency>
       </dependencies>
     </profile>

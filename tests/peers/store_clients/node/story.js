@@ -10,7 +10,11 @@ async function main(key) {
   const client = new Etcd3({
     hosts: process.env.ETCDCTL_ENDPOINTS.split(","),
     credentials: { rootCertificate: file("CACERT"), certChain: file("CERT"), privateKey: file("KEY") },
-    grpcOptions: { "grpc.default_compression_algorithm": GZIP },
+    grpcOptions: {
+      "grpc.default_compression_algorithm": GZIP,
+      // Otherwise grpc-js sends the endpoint's IP address as the TLS server name, which Node.js refuses.
+      "grpc.ssl_target_name_override": "localhost",
+    },
   });
   const lease = client.lease(60);
   const { header } = await lease.put(key).value("hello");
