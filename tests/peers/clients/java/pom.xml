@@ -5,6 +5,12 @@
   <artifactId>clients</artifactId>
   <version>0</version>
   <packaging>pom</packaging>
+  <prerequisites>
+    <maven>3.10</maven>
+  </prerequisites>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <profiles>
     <profile>
       <id>Fabric8</id>
