@@ -32,10 +32,11 @@ status: ## show the cluster's processes
 	@$(BIN)/balsa --version >/dev/null 2>&1 || { echo "Balsa is not installed here; make up installs and starts it" >&2; exit 1; }
 	@$(BIN)/balsa status
 
-# Without a virtual environment that works, any Python ends what runs.
+# Without a virtual environment that works, any supported Python ends what runs.
 down: ## stop the cluster and keep its data
 	@if $(BIN)/balsa --version >/dev/null 2>&1; then $(BIN)/balsa down $(ARGS); \
-	else PYTHONPATH=cluster:certs:component_base $(PYTHON) -P -m balsa_launcher.stop $(ARGS); fi
+	else ($(INSTALL) check $(PYTHON)) && \
+		PYTHONPATH=cluster:certs:component_base $(PYTHON) -P -m balsa_launcher.stop $(ARGS); fi
 
 test: .venv/.$(if $(CHOSEN),dev,test) ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
 	@$(BIN)/pytest $(PARALLEL) $(if $(CHOSEN),,--tier=quick --costly=without -p no:hypothesispytest) $(ARGS)

@@ -2,6 +2,7 @@
 # Prints the Python that Balsa should be installed with, or nothing if the PATH has no supported one.
 #
 #   scripts/find-python.sh [SYSTEM_PYTHON]
+#   scripts/find-python.sh --is-supported PYTHON...
 #
 # The newest Python is preferred. One that was built without optimisation, as pyenv builds them, is a fifth slower.
 # The system's Python then takes its place, provided that it has all that an installation needs.
@@ -9,7 +10,7 @@ system=${1:-/usr/bin/python3}
 exec 2>/dev/null
 
 is_supported() {
-  "$1" -c 'import sys; sys.exit(not (3, 14) <= sys.version_info < (3, 16))'
+  "$@" -c 'import sys; sys.exit(not (3, 14) <= sys.version_info < (3, 16))'
 }
 
 # The locked orjson's wheel for Python 3.15 needs glibc 2.39. Without a wheel, pip would need Rust.
@@ -28,14 +29,26 @@ has_pip_and_headers() {
   "$1" -c 'import ensurepip, sysconfig; open(sysconfig.get_path("include") + "/Python.h")'
 }
 
-for condition in has_wheels true; do
-  for python in python3.15 python3.14 python3; do
-    if is_supported "$python" && "$condition" "$python"; then
-      if is_slow "$python" && is_supported "$system" && has_pip_and_headers "$system"; then
-        python=$system
+choose() {
+  for condition in has_wheels true; do
+    for python in python3.15 python3.14 python3; do
+      if is_supported "$python" && "$condition" "$python"; then
+        if is_slow "$python" && is_supported "$system" && has_pip_and_headers "$system"; then
+          python=$system
+        fi
+        return 0
       fi
-      echo "$python"
-      exit
-    fi
+    done
   done
-done
+  return 1
+}
+
+if [ "$1" = --is-supported ]; then
+  shift
+  [ $# -gt 0 ] && is_supported "$@"
+elif choose; then
+  echo "$python"
+elif cd / && choose; then
+  # In the checkout, pyenv offers only the Python that .python-version names.
+  "$python" -c 'import sys; print(sys.executable)'
+fi

@@ -3,6 +3,7 @@
 #
 #   scripts/install.sh run PYTHON       install Balsa itself
 #   scripts/install.sh test|dev|docs    add the tools for `make test`, for all development, or for the manual
+#   scripts/install.sh check PYTHON     fail with a hint unless this Python is supported
 #   scripts/install.sh is-intact        succeed if .venv is complete, was installed here, and has a supported Python
 #   scripts/install.sh lock [FLAG...]   write requirements.lock; the flags go to `uv pip compile`
 #
@@ -27,10 +28,11 @@ main() {
     test) install_tools "test" dev mypy ruff types- ;;
     dev) install_tools "test" dev && touch .venv/.test ;;
     docs) install_tools "manual's" docs ;;
+    check) check_python "$@" ;;
     is-intact) is_intact ;;
     lock) write_lock "$@" ;;
     *)
-      echo "usage: $0 run PYTHON | test | dev | docs | is-intact | lock" >&2
+      echo "usage: $0 run PYTHON | test | dev | docs | check PYTHON | is-intact | lock" >&2
       exit 2
       ;;
   esac
@@ -38,7 +40,7 @@ main() {
 
 # The arguments are the command that starts Python.
 install_balsa() {
-  [ $# -gt 0 ] || explain_missing_python
+  check_python "$@"
   begin pyproject.toml requirements.lock control_plane/balsa_control_plane/api/native/*.[ch]
   echo "installing into .venv: this takes about a minute"
   if ! is_intact || ! quietly $VENV_PYTHON -m pip --version; then
@@ -61,6 +63,10 @@ for requirement in tomllib.load(sys.stdin.buffer)["project"]["optional-dependenc
         print(requirement)' "$@" <pyproject.toml >"$stamp.txt" || return
   # Few of the tools' files are ever imported, and compiling all of them takes longer than installing them.
   pip_install --no-compile --requirement "$stamp.txt" && touch "$stamp"
+}
+
+check_python() {
+  sh scripts/find-python.sh --is-supported "$@" || explain_missing_python "$@"
 }
 
 is_intact() {
@@ -125,7 +131,8 @@ write_lock() {
 # ---- Messages
 
 explain_missing_python() {
-  echo "Balsa needs Python 3.14 or 3.15, and none is on the PATH. To get one with uv, run:"
+  if [ $# = 0 ]; then found="none is on the PATH"; else found="$* is neither"; fi
+  echo "Balsa needs Python 3.14 or 3.15, and $found. To get one with uv, run:"
   if ! quietly command -v uv; then
     echo "  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH=\"\$HOME/.local/bin:\$PATH\""
   fi

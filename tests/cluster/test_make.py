@@ -21,6 +21,7 @@ ROOT = Path(__file__).parents[2]
 UNSET = ("BALSA_HOME", "PYTHONPATH", "MAKELEVEL", "MAKEFLAGS", "MFLAGS", "ARGS", "VERSIONS")
 TIMEOUT_S = 60.0
 PYTHON = """#!/bin/sh
+case "$*" in *"not (3, 14)"*) test ! -e too-old; exit ;; esac
 echo "$*" >> {log}
 case "$*" in
 "-c import ensurepip"*) test ! -e without-venv ;;
@@ -188,6 +189,18 @@ def test_what_to_type_without_venv_or_python(checkout: Checkout) -> None:
     )
 
 
+@pytest.mark.parametrize("goal", ["up", "down"])
+@pytest.mark.parametrize("is_named", [False, True])
+def test_without_a_supported_python_an_old_installation_is_left_alone(checkout, goal, is_named):
+    (library := checkout.directory / ".venv/lib/python3.11").mkdir(parents=True)
+    (checkout.directory / "too-old").touch()
+    checkout.python = checkout.python if is_named else ""
+    done = checkout.make(goal)
+    assert (done.returncode, library.exists()) == (2, True)
+    assert "Balsa needs Python 3.14 or 3.15" in done.stderr
+    assert f"&& make {goal} PYTHON=" in done.stderr
+
+
 @pytest.mark.slow
 def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
     """With nothing but a Python: -S takes its packages away."""
@@ -284,6 +297,17 @@ def test_a_python_without_wheels_comes_last(tmp_path, glibc, others, expected):
         ["/bin/sh", ROOT / "scripts/find-python.sh", "false"], env={"PATH": tmp_path}
     )
     assert chosen.decode() == f"python3.{expected}\n"
+
+
+def test_a_python_that_pyenv_hides_in_the_checkout_is_found(tmp_path):
+    (shim := tmp_path / "python3.15").write_text(
+        f'#!/bin/sh\ntest ! -e .python-version && exec "{sys.executable}" "$@"\n'
+    )
+    shim.chmod(0o755)
+    chosen = subprocess.check_output(
+        ["/bin/sh", "scripts/find-python.sh", "false"], cwd=ROOT, env={"PATH": tmp_path}, text=True
+    )
+    assert chosen == f"{sys.executable}\n"
 
 
 def test_without_linux_nothing_is_installed(checkout, tmp_path, monkeypatch):
