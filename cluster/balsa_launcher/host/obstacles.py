@@ -20,10 +20,7 @@ _INSTALL = {
     "fedora": "dnf install -y",
     "arch": "pacman -S --needed --noconfirm",
 }
-_PACKAGES = {
-    "newuidmap": {"debian": "uidmap", "fedora": "shadow-utils", "arch": "shadow"},
-    "a C compiler": {"debian": "gcc python3-dev", "fedora": "gcc python3-devel", "arch": "gcc"},
-}
+_NEWUIDMAP_PACKAGE = {"debian": "uidmap", "fedora": "shadow-utils", "arch": "shadow"}
 _LAUNCHER = """\
 #!/bin/sh
 exec "$@"
@@ -86,12 +83,6 @@ def summary(obstacles: Sequence[Obstacle]) -> list[str]:
     return [*lines, *(each.advice for each in obstacles if each.advice)]
 
 
-def installation(distributions: Sequence[str], what: str) -> str:
-    """Return the command that installs `what`, or a plain request on a distribution that we do not know."""
-    family = _distribution_family(distributions)
-    return f"sudo {_INSTALL[family]} {_PACKAGES[what][family]}" if family else f"install {what}"
-
-
 def mapping_remedy(has_changed_group: bool) -> str:
     """Say what to do if newuidmap and the subordinate IDs are there, and the mapping fails all the same."""
     if has_changed_group:
@@ -135,7 +126,7 @@ def _overlay_obstacles(host: Host) -> Iterator[Obstacle]:
 
 def _user_mapping_obstacles(host: Host) -> Iterator[Obstacle]:
     if not host.has_id_helpers and (family := _distribution_family(host.distributions)):
-        yield Obstacle(f"{_PACKAGES['newuidmap'][family]} is missing", _ONE_USER, _id_helpers(family))
+        yield Obstacle(f"{_NEWUIDMAP_PACKAGE[family]} is missing", _ONE_USER, _id_helpers(family))
     elif not host.has_id_helpers:
         yield Obstacle(
             "newuidmap is missing", _ONE_USER, advice="Install the package with newuidmap and newgidmap."
@@ -192,7 +183,7 @@ def _profile(uid: int) -> Change:
 
 
 def _id_helpers(family: str) -> Change:
-    install = Command(shlex.split(f"{_INSTALL[family]} {_PACKAGES['newuidmap'][family]}"))
+    install = Command(shlex.split(f"{_INSTALL[family]} {_NEWUIDMAP_PACKAGE[family]}"))
     if family != "debian":  # there the package also has `useradd`, and must stay
         return Change("install newuidmap and newgidmap", [install], [])
     # apt keeps a package that is marked so while another one, such as Podman, needs it.

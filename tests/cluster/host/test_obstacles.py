@@ -107,7 +107,6 @@ def test_a_sysctl_lasts_and_its_undoing_restores_the_value(monkeypatch):
 def test_each_distribution_has_its_own_package_which_is_never_removed(distributions, expected):
     host = Host(distributions, has_id_helpers=False)
     assert (commands(host), obstacles.find(host)[0].change.undo) == ([expected], [])
-    assert obstacles.installation(distributions, "newuidmap") == f"sudo {expected}"
 
 
 def test_undoing_subordinate_ids_deletes_only_their_own_line():

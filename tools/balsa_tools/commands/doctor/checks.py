@@ -217,8 +217,7 @@ def _python() -> Finding:
     extension."""
     if native.extension is not None:
         return Finding("python", f"Python {platform.python_version()} with the C extension")
-    compiler = obstacles.installation(description.distributions(), "a C compiler")
-    install = f"{compiler}, then install Balsa again with GCC 14 or later"
+    install = "install GCC 14 or later and the headers of this Python, then install Balsa again"
     command = f"unset {native.SWITCH}" if os.environ.get(native.SWITCH) else install
     but = (native.why_not, "the API server is slower, above all with protobuf", remedy(command))
     return Finding("python", f"pure Python {platform.python_version()}", but)
