@@ -41,7 +41,7 @@ class QuotaController:
                 )
                 for event in stream:
                     self._keys.put(event["object"].metadata.name)
-            except ApiException, HTTPError:
+            except (ApiException, HTTPError):
                 self._ended.wait(RETRY_S)
 
     def _work(self) -> None:
@@ -52,7 +52,7 @@ class QuotaController:
                 continue
             try:
                 self._reconcile(key)
-            except ApiException, HTTPError:
+            except (ApiException, HTTPError):
                 self._keys.put(key)
                 self._ended.wait(RETRY_S)
 

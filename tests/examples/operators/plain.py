@@ -123,7 +123,7 @@ class Cache:
         while True:
             try:
                 self._list_and_watch(tell)
-            except OSError, http.client.HTTPException, Refused:
+            except (OSError, http.client.HTTPException, Refused):
                 time.sleep(RETRY_S)
 
     def _list_and_watch(self, tell):
