@@ -1,6 +1,6 @@
 module balsa/codec
 
-go 1.26.8
+go 1.27.0
 
 require (
 	k8s.io/apimachinery v0.37.2

@@ -1,6 +1,6 @@
 module github.com/cert-manager/cert-manager/balsa-programs
 
-go 1.26.8
+go 1.27.0
 
 require (
 	github.com/cert-manager/cert-manager v1.21.3
