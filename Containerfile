@@ -1,13 +1,13 @@
 # Balsa in a container, for macOS, Windows and CI. docs/guides/installation.md says how to run it.
-FROM debian:13-slim AS build
-RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates gcc libc6-dev python3-dev python3-venv
+FROM python:3.15-slim AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev
 COPY . /source
 RUN python3 -m venv /opt/balsa && PIP_CONSTRAINT=/source/requirements.lock PIP_BUILD_CONSTRAINT=/source/requirements.lock \
     /opt/balsa/bin/pip install --no-cache-dir /source
 
-FROM debian:13-slim
+FROM python:3.15-slim
 ARG MORE_PACKAGES=""
-RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl kubectl python3 socat tini \
+RUN apt-get update && apt-get install --yes --no-install-recommends curl kubectl socat tini \
     $MORE_PACKAGES && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/balsa /opt/balsa
 COPY container/ /usr/local/bin/

@@ -38,7 +38,7 @@ def test_the_dev_container_can_work_on_the_checkout() -> None:
     ((argument, packages),) = DEV_CONTAINER["build"]["args"].items()
     last_stage = (ROOT / "Containerfile").read_text().rpartition("\nFROM ")[2]
     assert re.search(rf"ARG {argument}\b.*apt-get install [^&]*\${argument}\b", last_stage, re.DOTALL)
-    assert {"git", "make", "python3-venv"} <= set(packages.split())
+    assert {"git", "make", "python3"} <= set(packages.split())  # the pods of the tests use Debian's Python
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
