@@ -105,6 +105,8 @@ def _arguments() -> argparse.Namespace:
     if missing := [each for each in programs if shutil.which(each) is None]:
         packages = "qemu-system-x86 qemu-system-arm debootstrap e2fsprogs buildah"
         parser.error(f"{', '.join(missing)} not found: sudo apt install {packages}")
+    if shutil.which("micromamba") is None:
+        parser.error("micromamba not found: it installs the machines' Python from conda-forge")
     return args
 
 

@@ -1,4 +1,4 @@
-"""Build a small arm64 machine: Debian's kernel, Python and BusyBox, unpacked and never configured.
+"""Build a small arm64 machine: Debian's kernel and BusyBox, unpacked and never configured.
 
 No arm64 program runs on the host, so this needs no binfmt handler. The machine has no systemd and tries the runtime
 alone.
@@ -13,8 +13,8 @@ from pathlib import Path
 from tests.machines import debian
 from tests.machines.debian import Base, call
 
-SUITE, PYTHON = "bookworm", "3.11"  # later kernels have compressed modules, which BusyBox does not load
-PACKAGES = "python3,busybox-static,linux-image-arm64"
+SUITE = "bookworm"  # later kernels have compressed modules, which BusyBox does not load
+PACKAGES = "busybox-static,linux-image-arm64"
 # In the order of loading. Those that the kernel has built in have no file.
 MODULES = [
     "virtio", "virtio_ring", "virtio_pci_legacy_dev", "virtio_pci_modern_dev", "virtio_pci", "virtio_blk",

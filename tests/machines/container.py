@@ -6,11 +6,12 @@ import re
 import shutil
 import ssl
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from tests.machines import debian, hosts
 from tests.machines.debian import Base, call
-from tests.machines.payload import CHECKOUT
+from tests.machines.payload import CHECKOUT, install_python
 from tests.machines.scenarios import ENFORCED, Laptop
 from tests.machines.shell import Shell
 
@@ -21,9 +22,10 @@ _TRUSTING = "--volume /srv/public.crt:/etc/ssl/certs/ca-certificates.crt:ro"
 
 
 def build(cache: Path, files: Path) -> None:
-    """Put the image among the machine's files. A minimal Debian stands in for that of a registry."""
-    smallest = debian.cached(cache, "smallest", (), _install_smallest)
+    """Put the image among the machine's files. A minimal Debian with Python stands in for its base."""
     (lowest,) = set(re.findall(r"^FROM (\S+)", (CHECKOUT / "Containerfile").read_text(), re.MULTILINE))
+    python = re.fullmatch(r"python:(.+)-slim", lowest)[1]
+    smallest = debian.cached(cache, "smallest", python, partial(_install_smallest, python))
     with tempfile.TemporaryDirectory(dir=cache) as work:
         buildah = ("buildah", f"--root={work}/storage", f"--runroot={work}/run", "--storage-driver=vfs")
         call(*buildah, "from", "--name=smallest", "scratch")
@@ -33,11 +35,22 @@ def build(cache: Path, files: Path) -> None:
         call(*buildah, "push", "balsa", f"docker-archive:{files / _ARCHIVE}:docker.io/library/balsa:latest")
 
 
-def _install_smallest(root: Path, _: Base) -> None:
-    call("unshare", "--mount", "debootstrap", "--variant=minbase", debian.SUITE, root)
+def _install_smallest(python: str, root: Path, _: Base) -> None:
+    call(
+        "unshare",
+        "--mount",
+        "debootstrap",
+        "--variant=minbase",
+        "--include=ca-certificates",
+        debian.SUITE,
+        root,
+    )
     call("chroot", root, "apt-get", "clean")
     for each in ("usr/share/doc", "usr/share/locale", "usr/share/man"):
         shutil.rmtree(root / each)
+    # In /usr/local itself, its libraries would hide Debian's.
+    install_python("amd64", python, root / "usr/local/python", "/usr/local/python")
+    (root / "usr/local/bin/python3").symlink_to("../python/bin/python3")
     shutil.copy(ssl.get_default_verify_paths().cafile, root / "etc/host-ca.crt")
     (root / "etc/pip.conf").write_text("[global]\ncert = /etc/host-ca.crt\n")
 

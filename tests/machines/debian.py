@@ -15,7 +15,6 @@ from pathlib import Path
 from tests.support import privileges
 
 SUITE = "trixie"  # the first with AppArmor 4, which Ubuntu 24.04 has
-PYTHON = "3.13"
 DISK_SIZE = "8G"
 LAPTOP_PACKAGES = [
     "linux-image-amd64", "systemd", "systemd-sysv", "udev", "dbus-user-session", "libpam-systemd",

@@ -132,7 +132,7 @@ def no_subordinate_uids(laptop: Laptop) -> None:
 def another_python(laptop: Laptop) -> None:
     """The Python and the installation that started the cluster are deleted while it runs."""
     shell = at_the_shop(laptop)
-    shell.run("cp -r /opt/venv ~/old && cp --remove-destination /usr/bin/python3 ~/old/bin/python")
+    shell.run("cp -a /opt/python ~/old && cp -a /opt/venv/lib ~/old && cp /opt/venv/bin/balsa ~/old/bin")
     add_servers(shell)
     shell.run('~/old/bin/python ~/old/bin/balsa up && eval "$(balsa env)" && rm -r ~/old', ANSWERS)
     shell.run("balsa up", ANSWERS)
