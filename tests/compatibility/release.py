@@ -35,6 +35,16 @@ TIMEOUT_S = 240
 SLOW_START = (
     "import sys, cluster.up, cluster.cli; cluster.up.START_TIMEOUT_S = 180.0; sys.exit(cluster.cli.main())"
 )
+# The first releases call os.pidfd_open, which conda-forge's Python lacks.
+PIDFD_OPEN = """
+import ctypes
+import os
+def _pidfd_open(pid):
+    if (opened := ctypes.CDLL(None, use_errno=True).syscall(434, pid, 0)) < 0:
+        raise OSError(ctypes.get_errno(), "pidfd_open")
+    return opened
+os.pidfd_open = _pidfd_open
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +88,9 @@ def unpack(commit: str, directory: Path) -> Path:
 
 def take(format_: int, directory: Path) -> Release:
     unpack(COMMITS[format_], directory)
+    for file in directory.glob("node/**/*.py"):
+        if "os.pidfd_open(" in (source := file.read_text()):
+            file.write_text(source.replace("\nimport os\n", PIDFD_OPEN, 1))
     for package in PACKAGES:  # or a dozen processes would each do it, at the same time
         compileall.compile_dir(directory / package, quiet=1)
     return Release(directory, format_)
