@@ -35,12 +35,12 @@ TIMEOUT_S = 240
 SLOW_START = (
     "import sys, cluster.up, cluster.cli; cluster.up.START_TIMEOUT_S = 180.0; sys.exit(cluster.cli.main())"
 )
-# The first releases call os.pidfd_open, which conda-forge's Python lacks.
+# The first releases call os.pidfd_open, which conda-forge's Python lacks. Once it exists, asyncio calls it too.
 PIDFD_OPEN = """
 import ctypes
 import os
-def _pidfd_open(pid):
-    if (opened := ctypes.CDLL(None, use_errno=True).syscall(434, pid, 0)) < 0:
+def _pidfd_open(pid, flags=0):
+    if (opened := ctypes.CDLL(None, use_errno=True).syscall(434, pid, flags)) < 0:
         raise OSError(ctypes.get_errno(), "pidfd_open")
     return opened
 os.pidfd_open = _pidfd_open
