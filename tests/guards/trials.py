@@ -26,6 +26,7 @@ from pathlib import Path
 import pytest
 
 from balsa_base.program import overload
+from balsa_node import linux
 from tests.guards import confinement
 from tests.guards.clauses import BYTES_EACH, DIFFERED, ON, Mutant
 from tests.support.failures import TEMPORARY_DIRECTORY
@@ -176,7 +177,8 @@ class Trials:
 
     def _follow(self, tests: Sequence[pytest.Item], pid: int, reader: int) -> pytest.Item | None:
         """Return the test during which the fork ends or hangs. It writes a byte after each test that passed."""
-        passed, ended = 0, os.pidfd_open(pid)
+        passed = 0
+        ended = linux.pidfd_open(pid)
         try:
             while passed < len(tests):
                 timeout_s = overload.stretched(_MORE_WALL_S + _SLOWER * self._cost_s(tests[passed]))
