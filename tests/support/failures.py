@@ -75,13 +75,21 @@ def _command(*tests: str) -> str:
     return f"  repeat: {os.environ.get(REPEAT_WITH, '.venv/bin/pytest')} {shlex.join(tests)}"
 
 
+def _logs_below(base: Path) -> Iterator[Path]:
+    """Yield the log files without following links. A container's `dev/fd` leads to every open directory."""
+    for folder, folders, names in base.walk():
+        if len(folder.parts) - len(base.parts) >= _DEEPEST_LOG:
+            folders.clear()
+        yield from (folder / name for name in names if name.endswith(".log"))
+
+
 def _last_lines(base: Path, since_s: float) -> Iterator[str]:
     """Yield the ends of the logs that were written last, if that was since the test began."""
     written = {}
-    for log in (each for depth in range(_DEEPEST_LOG) for each in base.glob("*/" * (depth + 1) + "*.log")):
+    for log in _logs_below(base):
         with suppress(OSError):
             if (status := log.stat()).st_size and status.st_mtime >= since_s - 1:
-                written[log.resolve()] = status.st_mtime
+                written[log] = status.st_mtime
     for log in sorted(written, key=written.get)[-_MOST_LOGS:]:
         with suppress(OSError), log.open("rb") as file:
             file.seek(max(0, log.stat().st_size - _TAIL_BYTES))
