@@ -16,5 +16,6 @@ inotify.py          the kernel's notifications about files
 forks.py            the only place that forks
 subordinate_ids.py  the UID and GID ranges of a rootless user namespace
 disk_usage.py       measures the disk space of files
+trees.py            removes the files of containers and images
 offline.py          the meaning of `BALSA_OFFLINE`
 """

@@ -11,16 +11,13 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
-import subprocess
 import time
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from balsa_certs.files import stop_inheritance, write_atomic
-from balsa_node import linux
+from balsa_node import trees
 from balsa_node.images import parents
 from balsa_node.images.errors import Damaged
 
@@ -94,7 +91,7 @@ class Layers:
         except OSError:
             if not (self.directory / name).is_dir():
                 raise
-            remove_tree(place)
+            trees.discard(place)
 
     def info(self, diff_id: str) -> Info:
         try:
@@ -106,7 +103,7 @@ class Layers:
         """Remove the half-unpacked layers of killed processes. No process may be unpacking meanwhile."""
         for each in self.directory.glob(".*"):
             if each.is_dir():
-                remove_tree(each)
+                trees.discard(each)
 
     def sweep(self, wanted: Iterable[str]) -> int:
         """Remove all unpacked layers but those `wanted`, and return the bytes freed. Nothing may be unpacking
@@ -117,7 +114,7 @@ class Layers:
             if each.is_dir() and each.name not in kept:
                 freed += self.info(f"sha256:{each.name}").size_bytes
                 # A layer that is only partly removed must not keep its name, or the next pull would use it.
-                remove_tree(_set_aside(each))
+                trees.discard(_set_aside(each))
                 each.with_suffix(".json").unlink(missing_ok=True)
         return freed
 
@@ -133,27 +130,6 @@ def _set_aside(layer: Path) -> Path:
         return layer.rename(layer.with_name(f".removed-{time.monotonic_ns()}"))
     except OSError:
         return layer
-
-
-def remove_tree(root: Path) -> None:
-    """Remove a tree, first making its directories accessible: those of an image may be closed even to
-    their owner.
-    """
-    try:
-        _remove_recursively(root)
-    except RecursionError:  # Python cannot walk a tree that is about a thousand directories deep.
-        for command in (("chmod", "-R", "u+rwX"), ("rm", "-rf")):
-            with suppress(OSError):
-                subprocess.run([*command, "--", root], stderr=subprocess.DEVNULL, check=False)
-
-
-def _remove_recursively(root: Path) -> None:
-    if not linux.is_capable(linux.CAP_DAC_OVERRIDE):
-        for place, names, _ in os.walk(root):
-            for each in (place, *(f"{place}/{name}" for name in names)):
-                if not os.path.islink(each):  # noqa: PTH114 the tree can be large
-                    os.chmod(each, 0o700)  # noqa: PTH101
-    shutil.rmtree(root, ignore_errors=True)
 
 
 def hex_of(diff_id: str) -> str:

@@ -12,11 +12,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import stat
 import tarfile
+from pathlib import Path
 from typing import Final
 
+from balsa_node import trees
 from balsa_node.images.errors import Damaged
 from balsa_node.images.powers import Powers
 from balsa_node.images.stream import LayerStream
@@ -243,7 +244,7 @@ class Tree:
         except FileNotFoundError:
             return
         except IsADirectoryError, PermissionError:
-            shutil.rmtree(place)
+            trees.remove(Path(place))
             inside = place + "/"
             self._directories = {
                 at: entry for at, entry in self._directories.items() if not (at + "/").startswith(inside)

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from balsa_base.program.installation import child_command
+from balsa_node import trees
 from balsa_node.images.errors import Damaged, PullFailed
-from balsa_node.images.layers import Info, remove_tree
+from balsa_node.images.layers import Info
 from balsa_node.images.store import Store
 from balsa_node.images.unpack import MAX_LAYER_BYTES
 
@@ -47,7 +48,7 @@ class Unpacker:
                 raise type(error)(f"failed to extract layer {diff_id}: {error}") from error
             finally:
                 if place.exists():
-                    await asyncio.to_thread(remove_tree, place)
+                    await asyncio.to_thread(trees.discard, place)
 
     async def _run(self, part: Part, place: Path) -> dict[str, Any]:
         arguments = (part.file, place, self._limit_bytes, part.offset, part.size_bytes)

@@ -13,8 +13,8 @@ from balsa_certs import tls
 from balsa_control_plane.api import skipped_time
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.client import gvr
+from balsa_node import trees
 from balsa_node.agent import restart
-from balsa_node.agent.volumes import cleanup
 from balsa_node.runtime.interface import ContainerState
 from tests.node.agent.whole_agent import Node, wanted
 from tests.support.waiting import eventually
@@ -264,7 +264,7 @@ async def test_the_agent_starts_although_files_of_a_gone_pod_cannot_be_removed(
 
     await node.stop()
     (node.root / "pods/gone").mkdir(parents=True)
-    monkeypatch.setattr(cleanup, "_remove_tree", refuse)
+    monkeypatch.setattr(trees, "remove", refuse)
     await node.start()
     node.api.create(gvr.PODS, wanted())
     await eventually(lambda: node.phase("web") == "Running")

@@ -3,13 +3,11 @@
 import fcntl
 import os
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balsa_node import linux
 from balsa_node.images.errors import Damaged, InUse
-from balsa_node.images.layers import Info, Layers, hex_of, remove_tree
+from balsa_node.images.layers import Info, Layers, hex_of
 
 
 @pytest.fixture
@@ -45,17 +43,6 @@ def test_tidying_removes_only_what_is_half_unpacked(layers):
         ["whole"],
         True,
     )
-
-
-def test_without_root_closed_directories_are_opened_and_links_are_not_followed(tmp_path, monkeypatch):
-    (tmp_path / "layer/closed/inner").mkdir(parents=True)
-    (tmp_path / "outside").mkdir(mode=0o500)
-    (tmp_path / "layer/link").symlink_to(tmp_path / "outside")
-    (tmp_path / "layer/closed").chmod(0)
-    monkeypatch.setattr(linux, "effective_capabilities", lambda: 0)
-    with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=(0, 0, 0)) as thread:
-        thread.submit(remove_tree, tmp_path / "layer").result()
-    assert {each.name: each.stat().st_mode & 0o777 for each in tmp_path.iterdir()} == {"outside": 0o500}
 
 
 @pytest.mark.parametrize("digest", ["sha256:..", "sha256:a/../../b"])
@@ -98,7 +85,7 @@ def test_a_layer_whose_removal_is_interrupted_does_not_count_as_whole(layers, mo
         raise InterruptedError
 
     layers.keep(unpacked(layers, "sha256:a", "whole"), "sha256:a", Info())
-    monkeypatch.setattr("balsa_node.images.layers.remove_tree", interrupted)
+    monkeypatch.setattr("balsa_node.trees.discard", interrupted)
     with pytest.raises(InterruptedError):
         layers.sweep([])
     assert not layers.has("sha256:a")

@@ -20,8 +20,7 @@ from balsa_base.program import file_locks
 from balsa_base.program.waiting import Polls
 from balsa_certs.files import write_atomic
 from balsa_launcher.errors import ClusterError
-from balsa_node import disk_usage
-from balsa_node.images.layers import remove_tree
+from balsa_node import disk_usage, trees
 from balsa_node.images.store import Store
 from balsa_tools.builder import buildah
 
@@ -47,7 +46,7 @@ class Cache:
         self.scratch = self.mounted / buildah.SCRATCH
         self.was_interrupted = self.scratch.exists()
         if (record := self._read()) is None:
-            remove_tree(directory)  # nobody knows which images the names in it stand for
+            trees.discard(directory)  # nobody knows which images the names in it stand for
         self.record = record or Record()
 
     def _read(self) -> Record | None:
@@ -63,7 +62,7 @@ class Cache:
         """Remove the files that only one build needs."""
         temporary = (it for it in self.mounted.glob("tmp/*") if not it.name.startswith("buildah-cache"))
         for each in (self.runtime, *temporary, self.scratch):
-            remove_tree(each) if each.is_dir() else each.unlink(missing_ok=True)
+            trees.discard(each)
 
 
 @contextmanager
@@ -86,7 +85,7 @@ def prune(store: Store, waiting: Callable[[str], None]) -> int:
     with _locked(store, waiting) as directory:
         freed = disk_usage.tree(directory)[0] if directory.exists() else 0
         (directory / "record.json").unlink(missing_ok=True)  # first, so that no build trusts half a cache
-        remove_tree(directory)
+        trees.discard(directory)
         return freed
 
 

@@ -9,8 +9,9 @@ from typing import Any
 
 import orjson
 
+from balsa_node import trees
 from balsa_node.images import export
-from balsa_node.images.layers import hex_of, remove_tree
+from balsa_node.images.layers import hex_of
 from balsa_node.images.store import Store
 from balsa_tools.builder.buildkit import Base
 
@@ -28,14 +29,14 @@ class Layouts:
         folders = {each.name: directory / hex_of(each.id) for each in store.names()}
         for each in set(directory.iterdir()) - set(folders.values()):
             (each / _MANIFEST).unlink(missing_ok=True)  # first, so that half a layout does not count
-            remove_tree(each)
+            trees.discard(each)
         self.bases = {name: _base(each) for name, each in folders.items() if (each / _MANIFEST).exists()}
 
     def add(self, name: str, image_id: str, scratch: Path) -> None:
         """Give an image of the store a layout. Raises OSError."""
         folder = self._directory / hex_of(image_id)
         if not (folder / _MANIFEST).exists():
-            remove_tree(folder)
+            trees.discard(folder)
             (folder / _BLOBS).mkdir(parents=True)
             (work := scratch / folder.name).mkdir()
             image = export.of_store(self._store, image_id, work)

@@ -83,7 +83,7 @@ def apply(pod: Object, directory: Path) -> None:
 
 
 def _walk(root: Path) -> Iterator[Path]:
-    """Yield all paths of a tree without following links. `rglob` runs out of stack in a deep tree.
+    """Yield all paths of a tree without following links.
 
     The root comes last, because OnRootMismatch takes its group as the sign that the whole tree is done.
     """

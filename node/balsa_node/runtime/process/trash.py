@@ -6,15 +6,12 @@ the process ends goes at the next start.
 
 from __future__ import annotations
 
-import contextlib
 import secrets
-import shutil
 import threading
-from collections.abc import Callable
 from pathlib import Path
 
+from balsa_node import trees
 from balsa_node.images import disk
-from balsa_node.images.layers import remove_tree
 
 
 class Trash:
@@ -35,7 +32,7 @@ class Trash:
             except OSError as error:
                 if not disk.is_full(error):
                     raise
-                remove_tree(path)  # The disk has no room even for a new name.
+                trees.discard(path)  # The disk has no room even for a new name.
         self.empty()
 
     def empty(self) -> None:
@@ -53,22 +50,5 @@ class Trash:
                     self._is_emptying = False
                     return
             for path in wanted:
-                try:
-                    shutil.rmtree(path, onerror=_make_accessible)
-                except RecursionError:
-                    remove_tree(path)
+                trees.discard(path)
             tried |= wanted
-
-
-def _make_accessible(_function: Callable[..., object], name: str, _why: object) -> None:
-    """Handle an error of `rmtree` by opening up the directory and removing it again. An overlay leaves a directory
-    that nobody may enter, and so do some programs.
-    """
-    path = Path(name)
-    with contextlib.suppress(OSError):
-        path.parent.chmod(0o700)
-        if path.is_symlink() or not path.is_dir():
-            path.unlink()
-        else:
-            path.chmod(0o700)
-            shutil.rmtree(path, ignore_errors=True)
