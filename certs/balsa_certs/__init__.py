@@ -4,6 +4,7 @@ ca                   certificate authorities, and the certificates that they iss
 serviceaccount       the keys that sign and verify service-account tokens; `token_keys` converts keys for PyJWT
 tls                  TLS contexts; `key_exchange` limits them to elliptic curves, and `openssl` calls OpenSSL
                      directly
+trust                finds the machine's certificate authorities
 verification         verifies certificate chains by Go's rules, with `name_constraints`
 client_ca            follows a file of client CAs, which may be replaced while a server runs
 client_certificates  lets a server request a client certificate and verify it after the handshake

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from balsa_certs import openssl
+from balsa_certs import openssl, trust
 from balsa_certs.client_certificates import request_client_certificates
 from balsa_certs.errors import Unreadable
 from balsa_certs.key_exchange import choose_curves
@@ -99,7 +99,7 @@ def client_context_of(ca_pem: str | bytes = b"") -> ssl.SSLContext:
     if ca_pem:
         trust_bundle(context, ca_pem)
     else:
-        context.load_default_certs()
+        trust.load(context)
     return context
 
 

@@ -121,12 +121,8 @@ class Api:
         """
         config = yaml_documents.parse(self._kubeconfig.read_bytes(), str(self._kubeconfig))[0]
         cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
-        context = ssl.create_default_context(
-            cadata=_from_base64(cluster, "certificate-authority-data").decode()
-        )
-        context.verify_flags &= ~getattr(
-            ssl, "VERIFY_X509_STRICT", 0
-        )  # `balsa_certs.tls` verifies in the same way
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(cadata=_from_base64(cluster, "certificate-authority-data").decode())
         with tempfile.NamedTemporaryFile() as pem:  # only this user can read the file
             pem.write(
                 _from_base64(user, "client-certificate-data") + b"\n" + _from_base64(user, "client-key-data")

@@ -66,9 +66,6 @@ def install_python(arch: str, version: str, directory: Path, seen_as: str) -> No
     source = ("--override-channels", "--channel=conda-forge", f"--platform={CONDA_PLATFORMS[arch]}")
     target = (f"--prefix={directory}", f"--relocate-prefix={seen_as}", "--always-copy", "--no-pyc")
     call("micromamba", "create", "--yes", *source, *target, f"python={version}")
-    # Like a system's own Python, it trusts the system's CAs.
-    (directory / "ssl/cert.pem").unlink()
-    (directory / "ssl/cert.pem").symlink_to("/etc/ssl/certs/ca-certificates.crt")
 
 
 def _dependencies(arch: str, base: Base, compiler: Path) -> Path:

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, SupportsFloat
 
+from balsa_certs import trust
 from balsa_cluster.store.blocking import BlockingStore, _Loop
 from balsa_cluster.store.client import Store
 from balsa_cluster.store.errors import StoreError, Unavailable
@@ -123,10 +124,7 @@ def _client(access: Access, timeout_s: float) -> library.StoreClient:
 
 def _build_tls_context(access: Access) -> ssl.SSLContext:
     context = _RenewingContext(ssl.PROTOCOL_TLS_CLIENT)
-    if access.cacert:
-        context.load_verify_locations(access.cacert)
-    else:
-        context.load_default_certs()
+    trust.load(context, access.cacert)
     if access.cert:
         context.present(access.cert, access.key)
     return context

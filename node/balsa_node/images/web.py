@@ -25,6 +25,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.resolver import ThreadedResolver
 from yarl import URL
 
+from balsa_certs import trust
 from balsa_node.images.errors import PullFailed, Unreachable
 from balsa_node.images.hosts import Endpoint, is_loopback
 
@@ -220,9 +221,8 @@ def _as_written(url: str) -> URL:
 
 
 def _make_context(endpoint: Endpoint) -> ssl.SSLContext:
-    made = ssl.create_default_context()
-    # As in Go: any trusted certificate ends a chain, and a home-made authority need not follow every rule.
-    made.verify_flags = made.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    trust.load(made)
     if not endpoint.verifies:
         made.check_hostname = False
         made.verify_mode = ssl.CERT_NONE

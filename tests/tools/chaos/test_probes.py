@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from balsa_launcher.home import Home
 from balsa_tools.chaos import checks, probes
 from balsa_tools.chaos.words import BadPlan
+from tests.certs.hierarchy import issue
 
 POD = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "False", "message": "why"}]}}
 FUNCTIONS = """
@@ -57,6 +59,29 @@ async def test_each_http_request_counts(tmp_path: Path) -> None:
                 await probe()
             assert await probe() == "the answer does not contain 'fine'"
             assert await probe() == "HTTP 503 Busy"
+
+
+@pytest.mark.parametrize("anchor", ["root", "intermediate"])
+async def test_an_https_check_trusts_a_home_made_authority(tmp_path: Path, anchor: str) -> None:
+    """Python's default context would miss the extensions for key usage and key identifiers."""
+    root = issue("root", ca=True)
+    intermediate = issue("intermediate", root, ca=True)
+    (tmp_path / "root").write_bytes(root.pem)
+    (tmp_path / "intermediate").write_bytes(intermediate.pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(issue("localhost", intermediate).write(tmp_path / "server", intermediate))
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", ssl=context) as server:
+        check = checks.parse(
+            f"https://localhost:{server.sockets[0].getsockname()[1]}/ ca={tmp_path}/{anchor}", 0
+        )
+        async with probes.opened(check, Home(tmp_path), None) as probe:
+            assert await probe() == ""
 
 
 async def test_an_invariant_that_cannot_connect_is_not_false(tmp_path: Path) -> None:

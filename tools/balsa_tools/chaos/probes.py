@@ -19,6 +19,7 @@ from urllib.parse import unquote
 
 import aiohttp
 
+from balsa_certs import trust
 from balsa_certs.kubeconfig import KubeConfig
 from balsa_control_plane.api.errors import StatusError
 from balsa_control_plane.client.client import Client
@@ -134,7 +135,9 @@ def _proxy_path(check: Check) -> str:
 async def _http(check: Check, context: ssl.SSLContext | None = None) -> AsyncIterator[Probe]:
     """Yield a probe that sends an HTTP GET. Each attempt opens a new connection, as a new visitor would."""
     try:
-        context = context or ssl.create_default_context(cafile=check.options.get("ca"))
+        if context is None:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            trust.load(context, check.options.get("ca"))
     except OSError as error:
         raise BadPlan(f"the authority {check.options.get('ca')} cannot be read: {error.strerror}") from error
     async with http_get.session(aiohttp.TCPConnector(force_close=True, ssl=context)) as session:

@@ -13,6 +13,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 from urllib.parse import quote, urljoin, urlsplit
 
+from balsa_certs import trust
 from balsa_launcher.state.urls import DEFAULT_PORTS, Endpoint
 
 _TIMEOUT_S = 3.0  # for a whole request, however slowly the answer comes
@@ -150,7 +151,7 @@ def _context(*, verifies: bool) -> ssl.SSLContext:
     sends no secret, so it may speak to a server that it cannot verify."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if verifies:
-        context.load_default_certs()
+        trust.load(context)
     else:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

@@ -1,0 +1,39 @@
+"""Makes a TLS client trust the machine's certificate authorities, or those in a file.
+
+A Python may bring its own OpenSSL with its own list of authorities, as conda's does. That list lacks the
+authorities that the administrator has added. So the distribution's bundle comes first, as in Go programs.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from contextlib import suppress
+
+_BUNDLES = (
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Alpine and Arch
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # Fedora and RHEL
+    "/etc/ssl/ca-bundle.pem",  # SUSE
+)
+_HASHED_DIRECTORY = "/etc/ssl/certs"
+
+
+def load(context: ssl.SSLContext, ca_file: str | os.PathLike[str] | None = None) -> None:
+    """Trust the certificates in `ca_file`, or else the machine's. Any of them ends a chain, as in Go.
+
+    Raises OSError if `ca_file` cannot be read.
+    """
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    if ca_file:
+        context.load_verify_locations(ca_file)
+    else:
+        _load_machines(context)
+
+
+def _load_machines(context: ssl.SSLContext) -> None:
+    if not (os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR")):
+        for bundle in _BUNDLES:
+            with suppress(OSError):
+                context.load_verify_locations(bundle, _HASHED_DIRECTORY)
+                return
+    context.load_default_certs()
