@@ -1,6 +1,8 @@
 """Which of the machine's files a pod may see."""
 
+import ssl
 import sys
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -55,6 +57,22 @@ def test_of_a_project_only_its_python_is_shown(tmp_path: Path, monkeypatch: pyte
     shown = {Path(each) for each in view["python"] if Path(each).is_relative_to(tmp_path)}
     assert shown == {project / "bin", project / "lib", installed / "bin"}
     assert view["links"][str(tmp_path / "python-3.12")] == "python-3.12.1"
+
+
+def test_python_keeps_its_own_authorities_and_time_zones(tmp_path: Path, monkeypatch) -> None:
+    for name in ("ssl/cacert.pem", "ssl/private.key", "share/zoneinfo/UTC"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    (tmp_path / "ssl/cert.pem").symlink_to("cacert.pem")
+    own = ssl.get_default_verify_paths()._replace(openssl_cafile=str(tmp_path / "ssl/cert.pem"))
+    monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: own)
+    monkeypatch.setitem(
+        sysconfig.get_config_vars(), "TZPATH", f"{tmp_path}/share/zoneinfo:/usr/share/zoneinfo"
+    )
+    view = visible.view(tmp_path)
+    shown = [Path(path) for path in view["python"] if Path(path).is_relative_to(tmp_path)]
+    assert shown == [tmp_path / "share/zoneinfo", tmp_path / "ssl/cacert.pem"]
+    assert view["links"][own.openssl_cafile] == "cacert.pem"
 
 
 def test_a_home_inside_a_system_directory_is_empty() -> None:

@@ -9,8 +9,10 @@ Even inside those directories, no pod sees the cluster's state, or the files in 
 from __future__ import annotations
 
 import os
+import ssl
 import stat
 import sys
+import sysconfig
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
@@ -98,6 +100,9 @@ def _python_paths() -> Iterator[Path]:
     yield Path(sys.executable)
     for prefix in {sys.prefix, sys.base_prefix}:
         yield from (Path(prefix, each) for each in _OF_PREFIX)
+    # A Python such as conda's has its own certificate authorities and time zones.
+    yield Path(ssl.get_default_verify_paths().openssl_cafile)
+    yield from map(Path, filter(None, sysconfig.get_config_var("TZPATH").split(os.pathsep)))
     packages = [installation.directory(package) for package in installation.PACKAGES]
     # A checkout may hold other files of the user. The packages of a wheel lie beside their dependencies.
     yield from packages if installation.CHECKOUT else [packages[0].parent]
