@@ -37,7 +37,7 @@ import os
 import re
 from pathlib import Path
 
-from balsa_base.program import file_locks
+from balsa_base.program import file_locks, paths
 from balsa_base.program.waiting import Polls
 from balsa_certs.files import stop_inheritance
 from balsa_launcher.errors import AlreadyRunning, ClusterError, WrongDirectory
@@ -126,11 +126,11 @@ class Home:
     def role(self) -> Role:
         """Return this machine's role in its cluster, such as worker or control-plane machine, from which
         state files exist. None of them is read, so they may be damaged."""
-        if self.roster.exists():
-            return Role.JOINED_SERVER if self.membership.exists() else Role.FIRST_SERVER
-        if self.membership.exists():
+        if paths.exists(self.roster):
+            return Role.JOINED_SERVER if paths.exists(self.membership) else Role.FIRST_SERVER
+        if paths.exists(self.membership):
             return Role.WORKER
-        return Role.STANDALONE if self.spec.exists() else Role.NONE
+        return Role.STANDALONE if paths.exists(self.spec) else Role.NONE
 
     @property
     def name(self) -> str:

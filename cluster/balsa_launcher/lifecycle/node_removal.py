@@ -13,6 +13,7 @@ import os
 import time
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_base.program.waiting import Polls
 from balsa_control_plane.api import meta, shared_volumes
 from balsa_control_plane.api.meta import Object
@@ -158,7 +159,7 @@ def _keep_data(home: Home, name: str, folders: tuple[str, ...]) -> Path | None:
     places = (
         home.nodes / _REMOVED / (name if number == 1 else f"{name}.{number}") for number in itertools.count(1)
     )
-    kept = next(place for place in places if not any((place / path.name).exists() for path in with_data))
+    kept = next(place for place in places if not any(paths.exists(place / path.name) for path in with_data))
     for path in with_data:
         kept.mkdir(mode=0o700, parents=True, exist_ok=True)
         path.rename(kept / path.name)
@@ -170,7 +171,7 @@ def _has_files(directory: Path) -> bool:
     one.
     """
     closed: list[OSError] = []
-    for folder, _, names in os.walk(directory, onerror=closed.append) if directory.is_dir() else ():
+    for folder, _, names in os.walk(directory, onerror=closed.append) if paths.is_dir(directory) else ():
         files = {Path(folder, name) for name in names} - {directory / name[1:] for name in SYSTEM}
         if any(file.lstat().st_size for file in files):
             return True

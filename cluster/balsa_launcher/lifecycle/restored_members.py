@@ -11,6 +11,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_certs.files import write_atomic
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
@@ -73,9 +74,9 @@ def _set_aside(home: Home, member: Path, path: Path) -> None:
 def _restored(home: Home) -> list[Path]:
     """Return the members with data, provided that there is no cluster and none of them has ever run."""
     try:
-        if home.spec.exists() or home.pki.exists():
+        if paths.exists(home.spec) or paths.exists(home.pki):
             return []
         members = sorted(filter(store_members.has_data, home.stores.glob("store-*")))
-        return [] if any((member / "member" / "wal").exists() for member in members) else members
+        return [] if any(paths.exists(member / "member" / "wal") for member in members) else members
     except OSError:  # `balsa up` reports a directory that it cannot read.
         return []

@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_launcher import health, stop
 from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.errors import ClusterError
@@ -62,7 +63,7 @@ def reset(home: Home, spec: ClusterSpec, progress: Progress) -> None:
             stop.stop(home)
     lock = home.take_lock()
     try:
-        if not store_members.reset_directory(home).exists():
+        if not paths.exists(store_members.reset_directory(home)):
             _build(home, spec, _newest_copy(home, spec, progress))
         _install(home, spec, progress)
     except (OSError, StorageError, Damaged, snapshot_file.BadSnapshot) as error:
@@ -81,7 +82,7 @@ def replace_store(home: Home, spec: ClusterSpec, machine: StoreMachine, progress
             stop.stop(home)
     lock = home.take_lock()
     try:
-        if store_members.reset_directory(home).exists():
+        if paths.exists(store_members.reset_directory(home)):
             _install(home, spec, progress)  # Finish an interrupted reset, so that all members have one state.
         if (behind := _highest_revision(home, spec) - machine.store.revision) > 0:
             etcd_restore.bump_revision(machine, behind)
@@ -99,7 +100,7 @@ def _highest_revision(home: Home, spec: ClusterSpec) -> int:
     for name in spec.store_names():
         # Damaged files are a reason to restore a backup, so they must not prevent it.
         with suppress(OSError, StorageError, Damaged, snapshot_file.BadSnapshot):
-            if (file := store_members.rescued(home, name)).exists():
+            if paths.exists(file := store_members.rescued(home, name)):
                 revisions.append(snapshot_file.load(file).store.revision)
             if store_members.has_data(home.stores / name):
                 revisions.append(recovery.load(home.stores / name, True)[0].store.revision)
@@ -190,7 +191,7 @@ def _most_up_to_date(copies: list[_Copy]) -> _Copy | None:
 def _copies(home: Home, spec: ClusterSpec, may_be_short: bool = False) -> Iterator[_Copy]:
     urls = membership.peer_urls(spec)
     for name in urls:
-        if (file := store_members.rescued(home, name)).exists():
+        if paths.exists(file := store_members.rescued(home, name)):
             machine = snapshot_file.load(file)
             yield _Copy(name, machine, snapshot_file.last_entry(file), machine.store.revision)
         if store_members.has_data(home.stores / name):

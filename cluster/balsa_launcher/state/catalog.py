@@ -11,6 +11,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_launcher.home import Home, clusters_directory
 from balsa_launcher.state import intents, project_link
 
@@ -63,8 +64,9 @@ def prune() -> None:
         for link in (
             each for name in (LINKS, _PLACES) for each in _list_directory(clusters_directory() / name)
         ):
-            if not link.exists():
-                link.unlink(missing_ok=True)
+            with contextlib.suppress(OSError):  # A directory that cannot be reached now may still exist.
+                if not paths.exists(link):
+                    link.unlink(missing_ok=True)
 
 
 def homes(*besides: Home) -> list[Home]:

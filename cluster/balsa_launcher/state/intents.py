@@ -53,7 +53,9 @@ class _Intent(msgspec.Struct, kw_only=True):
             return msgspec.json.decode(data, type=cls)
         except FileNotFoundError, NotADirectoryError:
             return None
-        except (OSError, msgspec.MsgspecError) as error:
+        except OSError as error:
+            raise StateDamaged(f"cannot read {path}: {error.strerror}") from error
+        except msgspec.MsgspecError as error:
             raise StateDamaged(f"cannot read {path}, which an interrupted command left: {error}") from error
 
     @classmethod

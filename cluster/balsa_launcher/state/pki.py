@@ -22,6 +22,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
+from balsa_base.program import paths
 from balsa_certs import serviceaccount
 from balsa_certs.ca import (
     CA_LIFETIME,
@@ -135,7 +136,7 @@ def _locked(directory: Path) -> Iterator[None]:
 def _require_keys(home: Home) -> None:
     """Raise Unreadable if a key or certificate that all control-plane machines share is missing here. It
     cannot be created anew, since no other machine would trust what a new key signs."""
-    if missing := [name for name in SHARED_FILES if not (home.pki / name).exists()]:
+    if missing := [name for name in SHARED_FILES if not paths.exists(home.pki / name)]:
         raise Unreadable(
             f"{home.pki / missing[0]} is missing, and the other control-plane machines have a copy"
         )
@@ -144,7 +145,7 @@ def _require_keys(home: Home) -> None:
 def _ensure_signing_key(private: Path, public: Path) -> None:
     """Create the key pair that signs service account tokens if it is missing. If only the public key is lost
     or wrong, derive it from the private one, so that the tokens of pods stay valid."""
-    if not private.exists():
+    if not paths.exists(private):
         serviceaccount.create_key(private, public)
         return
     key = serviceaccount.load_private_key(private).public_key()
@@ -156,10 +157,10 @@ def _ensure_signing_key(private: Path, public: Path) -> None:
 
 def _ensure_authority(directory: Path, name: str, common_name: str) -> CertificateAuthority:
     cert, key = directory / f"{name}.crt", directory / f"{name}.key"
-    if not cert.exists():
+    if not paths.exists(cert):
         made = (
             CertificateAuthority.of_key(common_name, key)
-            if key.exists()
+            if paths.exists(key)
             else CertificateAuthority.create(common_name)
         )
         made.write(cert, key)
@@ -175,7 +176,7 @@ def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server
     cert, key = home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key"
     config = home.pki / f"{leaf.file}.kubeconfig"
     if not _is_fresh(cert, key, authority, leaf) or (_is_lasting(leaf) and _is_weekly(cert)):
-        if not key.exists():
+        if not paths.exists(key):
             # Otherwise a kill could leave the old certificate, still fresh, beside a new key.
             cert.unlink(missing_ok=True)
         _issue_leaf(authority, leaf).write(cert, key)

@@ -18,6 +18,7 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_launcher.errors import WrongDirectory
 from balsa_launcher.home import DEFAULT_NAME, Home, clusters_directory
 
@@ -38,7 +39,7 @@ def provide(home: Home) -> None:
             each.mkdir(mode=0o700, parents=True, exist_ok=True)
         _point_link_back_at(target, home)
     except OSError:
-        if not target.exists():
+        if not paths.exists(target):
             home.root.unlink()
 
 
@@ -47,7 +48,7 @@ def follow_move(home: Home) -> None:
     with suppress(OSError):
         if not ((target := _target(home.root)) and _is_own(target)):
             return
-        if target.is_dir() and not original(home):  # a copy must not take the place of its original
+        if paths.is_dir(target) and not original(home):  # a copy must not take the place of its original
             _point_link_back_at(target, home)
 
 
@@ -98,7 +99,7 @@ def directory_of(home: Home) -> Path | None:
 
 def remove_if_empty(home: Home) -> None:
     """Remove an empty state directory that `provide` has made, and its links. Raises OSError."""
-    if (target := directory_of(home)) is None or not target.is_dir():
+    if (target := directory_of(home)) is None or not paths.is_dir(target):
         return
     if any(target.iterdir()):
         return
@@ -166,7 +167,7 @@ def _is_suitable(directory: Path, project: Path) -> bool:
 
 def is_noexec(path: Path) -> bool:
     """Tell whether a path, which need not exist yet, is on a file system that runs no programs. Raises OSError."""
-    nearest = next(each for each in (path, *path.parents) if each.exists())
+    nearest = next(each for each in (path, *path.parents) if paths.exists(each))
     return bool(os.statvfs(nearest).f_flag & os.ST_NOEXEC)
 
 

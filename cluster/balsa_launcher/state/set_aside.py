@@ -8,7 +8,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from balsa_base.program import durability
+from balsa_base.program import durability, paths
 from balsa_certs.files import write_atomic
 from balsa_launcher.home import Home
 from balsa_launcher.state import git
@@ -25,7 +25,7 @@ def keep(home: Home, name: str) -> Path:
     for each in (folder, home.set_aside, home.root):  # or a power failure could lose what is moved there
         durability.sync_directory(each)
     for source in (home.spec, home.components, home.pki):
-        if source.exists() and not (folder / source.name).exists():
+        if paths.exists(source) and not paths.exists(folder / source.name):
             _copy(source, folder / source.name)
     for member in home.stores.glob("store-*"):
         # The store's directory may be a file system of its own.
@@ -37,7 +37,7 @@ def keep(home: Home, name: str) -> Path:
 
 def _copy(source: Path, target: Path) -> None:
     """Copy a file or a folder so that the copy appears whole or not at all, and survives a power loss."""
-    if source.is_dir():
+    if paths.is_dir(source):
         draft = target.with_suffix(".new")
         draft.mkdir(mode=0o700, exist_ok=True)
         for each in filter(Path.is_file, source.iterdir()):
@@ -50,6 +50,6 @@ def _copy(source: Path, target: Path) -> None:
 
 
 def _unused_path(path: Path) -> Path:
-    while path.exists():
+    while paths.exists(path):
         path = path.with_name(f"{path.name}+")
     return path

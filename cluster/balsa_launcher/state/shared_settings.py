@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from balsa_base.program import paths
 from balsa_certs.files import write_atomic
 from balsa_launcher import settings
 from balsa_launcher.cluster_spec import ClusterSpec
@@ -93,10 +94,10 @@ def _references(spec: ClusterSpec) -> dict[str, tuple[str, bytes]]:
     """Read the existing files that the shared settings name, and map each path to the file's hash-based
     reference and its content."""
     flags = (each.partition("=") for given in _shared_component_flags(spec).values() for each in given)
-    paths = [getattr(spec, name) for name in _FILE_FIELDS]
-    paths += [value for name, _, value in flags if name.endswith(_READ_FROM_FILES)]
+    named = [getattr(spec, name) for name in _FILE_FIELDS]
+    named += [value for name, _, value in flags if name.endswith(_READ_FROM_FILES)]
     try:
-        contents = {each: Path(each).read_bytes() for each in paths if Path(each).is_file()}
+        contents = {each: Path(each).read_bytes() for each in named if paths.is_file(Path(each))}
     except OSError as error:
         raise ClusterError(f"cannot read {error.filename}: {error.strerror}") from error
     return {path: (_REFERENCE + hashlib.sha256(data).hexdigest(), data) for path, data in contents.items()}

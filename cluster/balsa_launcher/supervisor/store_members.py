@@ -15,7 +15,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from balsa_base.program import durability
+from balsa_base.program import durability, paths
 from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.home import Home
 
@@ -39,7 +39,8 @@ def objection(
 def loss(home: Home, spec: ClusterSpec, removed: Collection[str] = (), running: Collection[str] = ()) -> str:
     """Return an error message with the remedy if so many store members have lost their data that no majority
     has them, or else "". Members that are `running` may still have their data in memory."""
-    if spec.etcd_servers or not home.good_spec.exists():  # without `good_spec`, the cluster has never been up
+    # Without `good_spec`, the cluster has never been up.
+    if spec.etcd_servers or not paths.exists(home.good_spec):
         return ""
     if spec.other_servers():  # other machines have most members; ours rejoins only if they have a leader
         return ""
@@ -51,7 +52,7 @@ def loss(home: Home, spec: ClusterSpec, removed: Collection[str] = (), running: 
     if not lost or len(lost) <= (len(names) - 1) // 2:
         return ""
     has_copy = any(
-        has_data(home.stores / name) or rescued(home, name).exists() for name in spec.store_names()
+        has_data(home.stores / name) or paths.exists(rescued(home, name)) for name in spec.store_names()
     )
     if not (has_copy or running):
         root = str(home.root)
@@ -59,7 +60,7 @@ def loss(home: Home, spec: ClusterSpec, removed: Collection[str] = (), running: 
             "restore a backup with `balsa up --from FILE`, or set the rest aside, so that `balsa up` makes a new "
             f"cluster: mv {shlex.join((root, f'{root}.old'))}"
         )
-        if not home.components.exists():
+        if not paths.exists(home.components):
             left += (
                 f". If its objects are in an existing etcd, restore {home.components.name}, which names that"
             )
@@ -94,10 +95,10 @@ def set_aside(path: Path, reason: str) -> Path | None:
     """Rename a member's data to an unused NAME.REASON-N, and return that, or None without data. Raises OSError."""
     with suppress(OSError):
         path.rmdir()
-    if not path.exists():
+    if not paths.exists(path):
         return None
     places = (path.with_name(f"{path.name}.{reason}-{number}") for number in itertools.count(1))
-    kept = path.rename(next(each for each in places if not each.exists()))
+    kept = path.rename(next(each for each in places if not paths.exists(each)))
     durability.sync_directory(path.parent)
     return kept
 
@@ -111,7 +112,7 @@ def mark_as_removed(directory: Path) -> None:
 def mark_as_spare(directory: Path) -> None:
     """Write a marker into a store member's directory that says that it has no data that the cluster lacks,
     and so may be deleted. A member that has diverged from the others gets none. Raises OSError."""
-    if directory.is_dir() and not (directory / _DIVERGED).exists():
+    if paths.is_dir(directory) and not paths.exists(directory / _DIVERGED):
         (directory / _SPARE).touch()
 
 
@@ -124,9 +125,9 @@ def unmark(directory: Path) -> None:
 def clear(directory: Path) -> Path | None:
     """Remove the directory of a store member that does not run. If it has data that are not marked as safe to
     delete, rename it to NAME.former-N instead, and return that path. Raises OSError."""
-    if not directory.exists():
+    if not paths.exists(directory):
         return None
-    if (directory / _SPARE).exists() or not has_data(directory):
+    if paths.exists(directory / _SPARE) or not has_data(directory):
         shutil.rmtree(directory / "member", ignore_errors=True)  # the data must go before the mark does
         shutil.rmtree(directory)
         return None

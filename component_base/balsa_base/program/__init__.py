@@ -5,7 +5,7 @@ the process      process, flags, logs, redaction, output (`-o`), exits, shortage
                  client_faults (what the store's members share about one)
 other processes  process_table (from /proc), child_process (running a program), file_locks
 its files        user_directories, input_files, durability (syncing to disk), manual (its paths in messages),
-                 installation (its packages, and child processes that run them)
+                 installation (its packages, and child processes that run them), paths (whether one exists)
 health, metrics  health, series, histogram
 the event loop   blocking, threads (before a fork), eager, tasks, deadlines, timeouts, overload, ticks, time_slices
 memory           collector, trimming, scratch (files), memory (a cache)

@@ -18,7 +18,7 @@ import orjson
 import yaml
 
 from balsa_base.encodings import yaml_text
-from balsa_base.program import logs
+from balsa_base.program import logs, paths
 from balsa_control_plane.api import defaults, pod_references
 from balsa_control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from balsa_control_plane.api.meta import Object
@@ -79,7 +79,7 @@ class StaticPods:
                 log.warning("manifest not used", pod=name(found[pod_uid]), error=repr(error))
 
     def _read(self) -> Iterator[Object]:
-        entries = sorted(self._directory.iterdir()) if self._directory.is_dir() else []
+        entries = sorted(self._directory.iterdir()) if paths.is_dir(self._directory) else []
         for path in entries[:MAX_FILES]:
             if path.suffix not in _SUFFIXES or path.name.startswith("."):
                 continue

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_certs.files import write_atomic
 
 FOLDER = "uses"
@@ -45,7 +46,7 @@ def in_use(store: Path) -> set[str]:
     found: set[str] = set()
     for file in (store / FOLDER).glob("*.json"):
         directory, images = _read(file)
-        if directory and Path(directory).exists():
+        if directory and paths.exists(Path(directory)):
             found.update(images)
         else:
             file.unlink(missing_ok=True)

@@ -5,10 +5,10 @@ A member cannot read etcd's files. It would start empty and with authentication 
 
 from __future__ import annotations
 
-import os
 import shlex
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_store.raft.errors import WrongMember
 from balsa_store.raft.storage.directory import has_log
 from balsa_store.raft.storage.disk import OsDisk
@@ -23,14 +23,25 @@ def check(data_dir: Path) -> None:
 def check_default(name: str, data_dir: Path) -> None:
     """Raise WrongMember if a member without `--data-dir` would start empty where etcd would find its data."""
     of_etcd = Path(f"{name}.etcd")
-    if _has_data_of_etcd(of_etcd) and not data_dir.exists():
-        raise WrongMember(f"{_refusal(of_etcd)}. To start an empty store instead, give a --data-dir")
+    if paths.exists(data_dir):
+        return
+    try:
+        if not _has_data_of_etcd(of_etcd):
+            return
+        refusal = _refusal(of_etcd)
+    except OSError as error:  # etcd closes its directory to other users.
+        refusal = (
+            f"{of_etcd} may be a data directory of etcd, but Balsa cannot look into it ({error.strerror}); "
+            "nothing was changed. To import its data, see docs/guides/store-instead-of-etcd.md"
+        )
+    raise WrongMember(f"{refusal}. To start an empty store instead, give a --data-dir")
 
 
 def _has_data_of_etcd(data_dir: Path) -> bool:
-    member = data_dir / "member"
+    wal = data_dir / "member/wal"
     # The name of etcd's WAL file has two numbers, and a member's has one.
-    return os.path.isfile(member / "snap" / "db") or any(member.glob("wal/*-*.wal"))  # noqa: PTH113 - it never raises
+    has_wal = paths.is_dir(wal) and any(file.match("*-*.wal") for file in wal.iterdir())
+    return has_wal or paths.is_file(data_dir / "member/snap/db")
 
 
 def _refusal(data_dir: Path) -> str:

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from balsa_base.program import durability
+from balsa_base.program import durability, paths
 from balsa_store.raft.membership import Membership
 from balsa_store.raft.storage import origin
 from balsa_store.raft.storage.disk import OsDisk
@@ -37,7 +37,7 @@ def write(data_dir: Path, machine: StoreMachine, membership: Membership, seed: b
     The leases of `machine` start again as from a backup, since it may lack renewals that were acknowledged.
     """
     machine.leases.forget_ends()
-    exists = data_dir.exists()  # Such a directory stays in place, because it may be a mount point.
+    exists = paths.exists(data_dir)  # Such a directory stays in place, because it may be a mount point.
     with staged(data_dir / "member" if exists else data_dir) as draft:
         member = draft if exists else draft / "member"
         snapshots = SnapshotStore(OsDisk(), member / "snap")
@@ -53,7 +53,7 @@ def write(data_dir: Path, machine: StoreMachine, membership: Membership, seed: b
 def is_vacant(data_dir: Path) -> bool:
     """Tell whether the directory is absent or empty, apart from the draft of an interrupted `write`."""
     draft = _draft_of(data_dir / "member")
-    return not data_dir.exists() or (data_dir.is_dir() and set(data_dir.iterdir()) <= {draft})
+    return not paths.exists(data_dir) or (paths.is_dir(data_dir) and set(data_dir.iterdir()) <= {draft})
 
 
 @contextmanager
@@ -90,7 +90,7 @@ def _draft_of(target: Path) -> Path:
 
 def _make_directory(path: Path) -> None:
     """Create the directory and its missing parents, so that they survive a power loss."""
-    if not path.exists():
+    if not paths.exists(path):
         _make_directory(path.parent)
         path.mkdir(mode=0o700, exist_ok=True)
         durability.sync_directory(path.parent)

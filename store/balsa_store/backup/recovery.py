@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from balsa_base.program import paths
 from balsa_store.backup import etcd_directory
 from balsa_store.raft import offline
 from balsa_store.raft.errors import Corrupted, Differs, Diverged, EntriesLost, Foreign, Incomplete
@@ -69,7 +70,7 @@ def verify(data_dir: Path) -> tuple[StoreMachine, RaftStatus, offline.Tail | Non
 
 @contextlib.contextmanager
 def _locked(data_dir: Path) -> Iterator[None]:
-    if not (data_dir / "member").is_dir():
+    if not paths.is_dir(data_dir / "member"):
         raise Corrupted(data_dir, 0, "not the data directory of a member")
     etcd_directory.check(data_dir)
     lock = lock_directory(data_dir)
@@ -160,5 +161,5 @@ def keep_stopped(data_dir: Path) -> None:
 
 def check_not_kept_stopped(data_dir: Path) -> None:
     """Raise Diverged if `keep_stopped` has marked this member. Raises OSError."""
-    if (mark := data_dir / _DIVERGED).exists():
+    if paths.exists(mark := data_dir / _DIVERGED):
         raise Diverged(f"the other members lack writes that this one has, as {mark} records")

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from balsa_base.program import durability
+from balsa_base.program import durability, paths
 from balsa_certs.files import PRIVATE_MODE, keep_as_previous
 from balsa_store.auth.messages import AuthState
 from balsa_store.backup import etcd_restore
@@ -110,7 +110,7 @@ def _may_be_better(old: Path, new: Path, is_new_committed: bool) -> bool:
     If `new` may include writes that were never committed, its revision proves nothing, so a later last entry counts
     too.
     """
-    if not (old.is_file() and old.stat().st_size):
+    if not (paths.is_file(old) and old.stat().st_size):
         return False
     try:
         check(old)

@@ -22,6 +22,7 @@ from typing import IO, Any
 
 import zstandard
 
+from balsa_base.program import paths
 from balsa_store.backup import snapshot_file
 from balsa_store.backup.snapshot_file import ALIGNMENT_BYTES, BadSnapshot
 from balsa_store.bbolt.pages import META_BYTES, BadFile, Meta
@@ -120,16 +121,16 @@ def _checksum(path: Path, skip_hash_check: bool) -> str:
 
 def _advice_on_directory(source: Path) -> str:
     """Say how to get a snapshot from a data directory, or return an empty string for any other path."""
-    if not source.is_dir():
+    if not paths.is_dir(source):
         return ""
-    database = next((source / name for name in _ETCD_DATABASES if (source / name).is_file()), None)
+    database = next((source / name for name in _ETCD_DATABASES if paths.is_file(source / name)), None)
     if database is not None and not has_log(source, OsDisk()):
         return (
             "it is a data directory of etcd. Start etcd on it, and run `etcdctl snapshot save backup.db`. If etcd "
             f"cannot run, name the file {shlex.quote(str(database))} and add --skip-hash-check; that file can "
             "lack the last writes"
         )
-    if (source / "member").is_dir():
+    if paths.is_dir(source / "member"):
         return (
             "it is the data directory of a member. Stop the member, and first run `balsa store snapshot save "
             f"backup.db --data-dir {shlex.quote(str(source))}`"

@@ -9,6 +9,7 @@ import shlex
 import sys
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_certs.ca import CertificateAuthority, KeyPair, as_pkcs8
 from balsa_certs.errors import CertsError
 from balsa_certs.files import PUBLIC_MODE, write_atomic
@@ -65,7 +66,7 @@ def _write(directory: Path, members: dict[str, str], lifetime: datetime.timedelt
     """Write a CA, unless there is one, and each member's certificate. Raises CertsError, OSError."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     own = directory / "ca.crt", directory / "ca.key"
-    if not any(path.exists() for path in own):
+    if not any(paths.exists(path) for path in own):
         CertificateAuthority.create("balsa-store-ca").write(*own)
     authority = CertificateAuthority.load(*own)
     pairs = {name: authority.issue_peer(name, [host], lifetime=lifetime) for name, host in members.items()}

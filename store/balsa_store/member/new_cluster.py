@@ -16,7 +16,7 @@ import secrets
 import shutil
 from pathlib import Path
 
-from balsa_base.program import logs
+from balsa_base.program import logs, paths
 from balsa_base.program.process import FatalError
 from balsa_store.backup import new_members, recovery, snapshot_file
 from balsa_store.mvcc.snapshot import Damaged
@@ -71,7 +71,7 @@ def _force(data_dir: Path, name: str) -> None:
             _write(RaftConfig(name, draft, {name: own.peer_urls}, secrets.token_hex(8)), copy)
             new_members.publish(draft / "member", data_dir / _READY)
         places = (data_dir / f"member.former-{number}" for number in itertools.count(1))
-        kept = (data_dir / "member").rename(next(place for place in places if not place.exists()))
+        kept = (data_dir / "member").rename(next(place for place in places if not paths.exists(place)))
     finally:
         os.close(lock)
     _log.warning("made a new cluster of this member", revision=machine.store.revision, previous_data=kept)
@@ -95,7 +95,7 @@ def _finish(data_dir: Path) -> None:
     """
     lock = lock_directory(data_dir)
     try:
-        if (data_dir / "member").exists():
+        if paths.exists(data_dir / "member"):
             shutil.rmtree(data_dir / _READY)
             OsDisk().sync_dir(data_dir)
         else:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from balsa_base.program import file_locks, user_directories
+from balsa_base.program import file_locks, paths, user_directories
 from balsa_base.program.process import FatalError
 from balsa_certs.ca import CA_LIFETIME, CertificateAuthority
 from balsa_certs.errors import CertsError
@@ -82,6 +82,6 @@ def _authority_of_user(directory: Path) -> CertificateAuthority:
     key = directory / "ca.key"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with file_locks.held(directory / "lock"):
-        if not (certificate.exists() and key.exists()):
+        if not (paths.exists(certificate) and paths.exists(key)):
             CertificateAuthority.create(AUTHORITY_NAMES[PeerTrust.USER]).write(certificate, key)
         return CertificateAuthority.load(certificate, key)

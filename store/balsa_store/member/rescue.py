@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from balsa_base.program import logs
+from balsa_base.program import logs, paths
 from balsa_store.backup import snapshot_file
 from balsa_store.service.service import StoreService
 
@@ -19,7 +19,7 @@ def save_if_homeless(data_dir: Path, service: StoreService) -> None:
     """Save the state of a stopped member if its files are gone. Nothing is saved if the parent directory is gone
     too, because then the whole cluster was deleted."""
     data_dir = data_dir.absolute()
-    if (data_dir / "member").exists() or not data_dir.parent.is_dir() or service.machine.is_midway:
+    if paths.exists(data_dir / "member") or not paths.is_dir(data_dir.parent) or service.machine.is_midway:
         return
     file = data_dir.with_name(f"{data_dir.name}.rescued")
     try:

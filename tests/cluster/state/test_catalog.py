@@ -11,6 +11,7 @@ import pytest
 
 from balsa_launcher.home import Home
 from balsa_launcher.state import catalog, intents
+from tests.support.mishaps import obeying_modes
 
 
 @pytest.fixture(autouse=True)
@@ -40,6 +41,15 @@ def test_a_cluster_is_listed_until_its_deletion_is_finished(tmp_path):
     shutil.rmtree(plain.root)
     catalog.prune()
     assert [each.readlink().name for each in (tmp_path / "named" / catalog.LINKS).iterdir()] == ["b"]
+
+
+def test_a_cluster_that_cannot_be_reached_for_a_while_is_not_forgotten(tmp_path):
+    started(Home(Path("disk/a")))
+    (tmp_path / "disk").chmod(0)
+    with obeying_modes():
+        catalog.prune()
+    (tmp_path / "disk").chmod(0o700)
+    assert listed() == ["a"]
 
 
 def test_the_folder_of_links_is_no_cluster(tmp_path):

@@ -13,6 +13,7 @@ from balsa_store.client import StoreClient
 from balsa_store.member import flags, main, new_cluster, settings
 from balsa_store.raft.errors import StorageError
 from tests.store.members import Cluster, client_context_of, running_cluster
+from tests.support.mishaps import obeying_modes
 from tests.support.ports import free_port
 from tests.support.tables import outcome
 
@@ -132,6 +133,19 @@ async def test_a_member_refuses_the_data_of_etcd_and_changes_nothing(
     with pytest.raises(StorageError, match="data directory of etcd"):
         recovery.read(tmp_path / "m1.etcd")
     assert sorted(tmp_path.rglob("*")) == before
+
+
+@pytest.mark.parametrize("closed", ["m1.etcd", "m1.etcd/member", "m1.etcd/member/wal"])
+async def test_a_member_does_not_start_empty_beside_the_data_of_another_users_etcd(
+    tmp_path, monkeypatch, closed
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    touch(tmp_path / "m1.etcd" / ETCD_FILES[1])
+    (tmp_path / closed).chmod(0)
+    with obeying_modes(), pytest.raises(FatalError, match=r"m1\.etcd may be .*Permission denied.*--data-dir"):
+        await main.serve(flags.parser().parse(["--name=m1"]), Lifecycle())
+    (tmp_path / closed).chmod(0o700)
+    assert [path.name for path in tmp_path.iterdir()] == ["m1.etcd"]
 
 
 @in_process

@@ -17,6 +17,7 @@ from balsa_store.raft.errors import Diverged, EntriesLost
 from balsa_store.service.proposer import STATUS_AGE_S
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles
+from tests.support.mishaps import obeying_modes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("in_process")
@@ -146,6 +147,12 @@ async def test_a_damaged_log_is_refused_and_what_precedes_is_saved(
     assert "everything after the damaged record is lost" in capsys.readouterr().err
     found = await keys_of(await restored(snapshot, tmp_path / "new", tls))
     assert [key for key in found if key != b"after"] == [b"k%03d" % number for number in range(40)]
+
+
+def test_a_closed_directory_is_not_reported_as_damaged(tmp_path: Path) -> None:
+    (tmp_path / "closed").mkdir(0)
+    with obeying_modes(), pytest.raises(PermissionError):
+        recovery.read(tmp_path / "closed")
 
 
 async def test_a_directory_that_is_none(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

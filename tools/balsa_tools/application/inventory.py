@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 
 from balsa_base.encodings import format_number
-from balsa_base.program import file_locks
+from balsa_base.program import file_locks, paths
 from balsa_base.program.waiting import Polls
 from balsa_certs.files import write_atomic
 from balsa_control_plane.api import meta
@@ -165,13 +165,15 @@ class Inventory:
 
     def earlier_releases(self) -> dict[str, ReleaseEntry]:
         """Return the releases of this cluster file, and of those that are gone, since it may have been renamed."""
-        gone = (it for name, it in self._files.items() if not project_link.file_at(self._home, name).exists())
+        gone = (
+            it for name, it in self._files.items() if not paths.exists(project_link.file_at(self._home, name))
+        )
         return {name: each for it in gone for name, each in it.releases.items()} | self.releases
 
     def of_other_files(self) -> tuple[list[Entry], set[str]]:
         """Return the object entries and the Helm release names of the other cluster files that still exist."""
         files = [
-            each for name, each in self._files.items() if project_link.file_at(self._home, name).exists()
+            each for name, each in self._files.items() if paths.exists(project_link.file_at(self._home, name))
         ]
         return [each for it in files for each in it.objects], {each for it in files for each in it.releases}
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from balsa_base.program import paths
 from balsa_certs.files import write_atomic
 from balsa_control_plane.api import lost_volumes
 from balsa_control_plane.cloud.local import tree_copy
@@ -58,7 +59,7 @@ class Disks:
 
     def with_data(self, disk: str) -> Disk:
         """Return a disk after checking that its data directory and its record still exist. Raises NoDisk."""
-        if not (self.data(disk).is_dir() and (self._directory_of(disk) / RECORD).exists()):
+        if not (paths.is_dir(self.data(disk)) and paths.exists(self._directory_of(disk) / RECORD)):
             raise NoDisk(f"{lost_volumes.GONE}: there is no disk {disk} in {self._directory}")
         return self.get(disk)
 

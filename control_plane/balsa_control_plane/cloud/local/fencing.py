@@ -22,6 +22,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
+from balsa_base.program import paths
 from balsa_control_plane.cloud.local import mounts
 
 _PROC = Path("/proc")
@@ -71,7 +72,7 @@ def revoke(data: Path, node_directory: Path) -> Outcome:
     """Make sure that no process of a node can write to the directory `data`. This can block for seconds."""
     outcome = Outcome()
     try:
-        if data.is_dir() and node_directory.is_dir():
+        if paths.is_dir(data) and paths.is_dir(node_directory):
             _revoke(data.resolve(), node_directory.resolve(), outcome)
     except OSError as error:
         outcome.failure = f"cannot list its mounts: {error}"

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_control_plane.api import lost_volumes, meta
 from balsa_control_plane.api.errors import is_already_exists
 from balsa_control_plane.api.meta import Object
@@ -100,9 +101,10 @@ class LocalCloneController(Controller):
         assert original is not None
         volume = local_path.make_volume(claim, storage_class, node)
         data, target = self._data_of(original), self._data_of(volume)
-        if data.is_dir() and not target.is_dir():  # a volume that was never mounted has no directory
+        # A volume that was never mounted has no directory.
+        if paths.is_dir(data) and not paths.is_dir(target):
             await self._clone_directory(source, data, target)
-        if target.is_dir():
+        if paths.is_dir(target):
             volume = lost_volumes.with_data(volume)
         elif self._had_data(original, data):
             raise CloudError(f"cannot copy the claim {meta.name_of(source)}: {lost_volumes.GONE}")

@@ -19,7 +19,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Set
 from pathlib import Path
 
-from balsa_base.program import logs
+from balsa_base.program import logs, paths
 from balsa_base.program.ticks import POLL_S, until_tick
 from balsa_control_plane.api import lost_volumes, meta, shared_volumes
 from balsa_control_plane.api.errors import StatusError
@@ -44,7 +44,7 @@ log = logs.get("node.volumes")
 def own_directory(volume: Object, root: Path | None) -> Path | None:
     """Return the directory of a PersistentVolume whose hostPath lies below `root`, creating it if the volume
     is new. Return None for any other volume. Raises VolumeError."""
-    if (directory := _directory_under(volume, root)) is None or directory.is_dir():
+    if (directory := _directory_under(volume, root)) is None or paths.is_dir(directory):
         return directory
     if lost_volumes.has_data(volume) or volume["spec"]["hostPath"].get("type") == "Directory":
         raise gone(directory)
@@ -161,7 +161,7 @@ class LocalVolumes:
             volume = await self._volume(name)
             if volume is None:
                 # A node cannot read a shared volume that none of its pods uses.
-                if name in there or self._shared is None or not (self._shared / segment(name)).is_dir():
+                if name in there or self._shared is None or not paths.is_dir(self._shared / segment(name)):
                     dropped.add(name)
             elif must_go(volume):
                 try:
@@ -190,7 +190,7 @@ class LocalVolumes:
                 await self._report(names)
 
     def _on_disk(self) -> set[str]:
-        return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
+        return {each.name for each in self._root.iterdir()} if paths.is_dir(self._root) else set()
 
 
 def _split_names(held: str) -> set[str]:

@@ -7,6 +7,7 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
+from balsa_base.program import paths
 from balsa_control_plane.api import lost_volumes, meta, placement
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.api.support import storage, table
@@ -109,7 +110,9 @@ def _is_in_use(volume: Object, moved: Path, services: Services) -> bool:
     if local_path.is_shared(volume):
         return False
     named = host_path.find(volume["spec"]["hostPath"]["path"], services)
-    return named.path.exists() and (named.of_node or not (moved.exists() or lost_volumes.has_data(volume)))
+    return paths.exists(named.path) and (
+        named.of_node or not (paths.exists(moved) or lost_volumes.has_data(volume))
+    )
 
 
 def _check(volume: Object, node: NodeFacts) -> None:

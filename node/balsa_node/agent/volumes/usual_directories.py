@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from balsa_base.program import paths
+
 TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108
 ALL = ("/home", "/mnt", "/opt", "/root", "/run", "/srv", "/var/lib", *TEMPORARY)
 
@@ -13,9 +15,9 @@ def hold_no_data(host: Path) -> bool:
     usual = {host / each.relative_to("/") for path in map(Path, ALL) for each in (path, *path.parents)}
     try:
         return all(
-            entry in usual and entry.is_dir() and not entry.is_symlink()
+            entry in usual and paths.is_dir(entry) and not entry.is_symlink()
             for directory in usual
-            if directory.is_dir()
+            if paths.is_dir(directory)
             for entry in directory.iterdir()
         )
     except OSError:  # A pod has made a directory private.
