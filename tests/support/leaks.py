@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from balsa_base.program import logs
+from balsa_base.program import logs, process_table
 from tests.support import audit, isolation
 from tests.support.waiting import until
 
@@ -148,7 +148,11 @@ def _is_ours(pid: int) -> bool:
         environment = Path(f"/proc/{pid}/environ").read_bytes()
     except OSError:
         return False
-    return f"{_MARK}=".encode() in environment or bool(environment and os.getpid() in _ancestors(pid))
+    if f"{_MARK}=".encode() in environment:
+        return True
+    # The environment is also empty while a process executes another program.
+    is_alive = bool(environment) or process_table.state(pid) not in ("", "Z", "X")
+    return is_alive and os.getpid() in _ancestors(pid)
 
 
 def _ancestors(pid: int) -> Iterator[int]:

@@ -83,6 +83,15 @@ def test_next(): subprocess.run("true")
     assert not status.exists() or "zombie" in status.read_text()
 
 
+def test_a_process_without_an_environment_is_noticed_too(run):
+    """Every process looks like that for a moment while it executes another program."""
+    suite = """
+def test_leaks(): os.posix_spawnp("sleep", ["sleep", "600"], {}), subprocess.run("true")
+def test_next(): ...
+"""
+    assert failed(run("import os" + suite)) == ["test_leaks"]
+
+
 def test_a_lasting_fixture_may_keep_processes_until_its_end(run):
     suite = """
 @pytest.fixture(scope="module")
