@@ -31,9 +31,11 @@ def load(context: ssl.SSLContext, ca_file: str | os.PathLike[str] | None = None)
 
 
 def _load_machines(context: ssl.SSLContext) -> None:
-    if not (os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR")):
-        for bundle in _BUNDLES:
-            with suppress(OSError):
-                context.load_verify_locations(bundle, _HASHED_DIRECTORY)
-                return
-    context.load_default_certs()
+    """Load the bundle and the hashed directory. As in OpenSSL, each has a variable that replaces it."""
+    bundle = next(filter(os.path.exists, _BUNDLES), None)
+    if bundle is None:
+        context.load_default_certs()
+        return
+    with suppress(OSError):
+        context.load_verify_locations(cafile=os.environ.get("SSL_CERT_FILE") or bundle)
+    context.load_verify_locations(capath=os.environ.get("SSL_CERT_DIR") or _HASHED_DIRECTORY)

@@ -38,10 +38,25 @@ def test_a_machine_without_a_known_bundle_uses_that_of_python(trusted, monkeypat
     assert trusted() == ["python"]
 
 
-@pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "SSL_CERT_DIR"])
-def test_the_variables_of_openssl_are_left_to_openssl(trusted, monkeypatch, variable):
-    monkeypatch.setenv(variable, "/somewhere")
-    assert trusted() == ["python"]
+@pytest.mark.parametrize(("file", "expected"), [("other", ["other"]), ("absent", [])])
+def test_a_variable_replaces_the_bundle(trusted, monkeypatch, tmp_path, file, expected):
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / file))
+    assert trusted() == expected
+
+
+@pytest.mark.parametrize(
+    ("variable", "expected"),
+    [
+        ("SSL_CERT_FILE", {"cafile": "/own", "capath": "/etc/ssl/certs"}),
+        ("SSL_CERT_DIR", {"cafile": "/", "capath": "/own"}),
+    ],
+)
+def test_each_variable_replaces_only_its_own_location(trusted, monkeypatch, variable, expected):
+    monkeypatch.setattr(trust, "_BUNDLES", ["/"])
+    monkeypatch.setenv(variable, "/own")
+    locations = {}
+    trust.load(Mock(verify_flags=0, load_verify_locations=locations.update))
+    assert locations == expected
 
 
 def test_a_named_file_replaces_all_others(trusted, tmp_path):
