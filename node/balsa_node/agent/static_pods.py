@@ -68,7 +68,11 @@ class StaticPods:
 
     def look(self) -> None:
         """Read the manifest directory, start the static pods that are new in it, and delete those that are gone."""
-        found = {uid(pod): pod for pod in self._read()}
+        try:
+            found = {uid(pod): pod for pod in self._read()}
+        except OSError as error:  # The pods keep running until the directory can be read again.
+            self._complain_once("manifests not read", self._directory, error)
+            return
         for pod_uid in self._pods.keys() - found.keys():
             self._manager.deleted(self._pods.pop(pod_uid))
         for pod_uid in found.keys() - self._pods.keys():
@@ -89,9 +93,12 @@ class StaticPods:
                     decode(each, self._node_name, str(path)) for each in yaml_text.load_all(text) if each
                 )
             except (OSError, yaml.YAMLError, *_SHAPE_ERRORS) as error:
-                if str(path) not in self._complained:
-                    self._complained.add(str(path))
-                    log.warning("manifest not used", file=path, error=repr(error))
+                self._complain_once("manifest not used", path, error)
+
+    def _complain_once(self, message: str, path: Path, error: Exception) -> None:
+        if str(path) not in self._complained:
+            self._complained.add(str(path))
+            log.warning(message, file=path, error=repr(error))
 
     async def _sync_mirror_pods(self) -> None:
         wanted = {(namespace(each), name(each)): each for each in self._pods.values()}

@@ -17,6 +17,7 @@ from balsa_node.agent.node_object import Settings
 from balsa_node.agent.static_pods import decode
 from tests.node.agent.doubles import HostNetwork
 from tests.node.agent.test_agent import Node
+from tests.support.mishaps import obeying_modes
 from tests.support.waiting import eventually
 
 MANIFEST = """
@@ -161,3 +162,14 @@ def test_a_reference_to_the_api_is_refused(tmp_path: Path, caplog, spec: str, is
     pods.look()
     assert manager.added.call_count == int(not is_refused)
     assert caplog.text.count("manifest not used") == int(is_refused)
+
+
+async def test_pods_keep_running_while_their_directory_cannot_be_read(node: StaticNode, caplog) -> None:
+    await eventually(lambda: node.runtime.running("main"))
+    node.root.chmod(0)
+    with obeying_modes():
+        node.agent._static.look()
+        node.agent._static.look()
+    node.root.chmod(0o700)
+    assert caplog.text.count("manifests not read") == 1
+    assert len(node.agent._static._pods) == 1
