@@ -64,9 +64,8 @@ def prune() -> None:
         for link in (
             each for name in (LINKS, _PLACES) for each in _list_directory(clusters_directory() / name)
         ):
-            with contextlib.suppress(OSError):  # A directory that cannot be reached now may still exist.
-                if not paths.exists(link):
-                    link.unlink(missing_ok=True)
+            if not paths.may_exist(link):
+                link.unlink(missing_ok=True)
 
 
 def homes(*besides: Home) -> list[Home]:

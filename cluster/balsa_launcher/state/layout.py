@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from fnmatch import fnmatch
 from pathlib import Path
 
-from balsa_base.program import durability
+from balsa_base.program import durability, paths
 from balsa_launcher.errors import ClusterError, NotRunning, WrongDirectory
 from balsa_launcher.home import DEFAULT_NAME, HOME_VARIABLE, Home
 from balsa_launcher.state import catalog, git, intents, project_link
@@ -234,7 +234,7 @@ def _is_made(entry: Path) -> bool:
 
 
 def _entries_matching(folder: Path, patterns: tuple[str, ...]) -> Iterator[Path]:
-    if folder.is_dir():
+    if paths.is_dir(folder):
         for each in folder.iterdir():
             if any(fnmatch(_final(each.name), pattern) for pattern in patterns):
                 yield each

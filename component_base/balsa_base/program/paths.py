@@ -1,6 +1,6 @@
 """Tells whether a path exists, and raises OSError if that cannot be told.
 
-`Path.exists`, `Path.is_dir` and `Path.is_file` return False after any error, such as EACCES or EIO. Use these
+`Path.exists`, `Path.is_dir`, `Path.is_file` and `Path.glob` ignore every error, such as EACCES or EIO. Use these
 functions instead where an absent path is forgotten, left out, made anew or reported as lost.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import stat
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 _ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
@@ -23,6 +24,23 @@ def is_dir(path: Path) -> bool:
 
 def is_file(path: Path) -> bool:
     return stat.S_ISREG(_mode(path) or 0)
+
+
+def may_exist(path: Path) -> bool:
+    """Return False only if the path is known to be absent. This never raises."""
+    try:
+        return exists(path)
+    except OSError:
+        return True
+
+
+def glob(root: Path, pattern: str) -> list[Path]:
+    """Return the sorted paths below `root` that match a pattern such as `nodes/*/host`. `**` is not supported."""
+    matches = [root]
+    for part in pattern.split("/"):
+        entries = (entry for parent in matches if is_dir(parent) for entry in parent.iterdir())
+        matches = [entry for entry in entries if fnmatchcase(entry.name, part)]
+    return sorted(matches)
 
 
 def _mode(path: Path) -> int | None:

@@ -44,9 +44,9 @@ class Uses:
 def in_use(store: Path) -> set[str]:
     """Return the IDs of the images in use. Raises OSError if that cannot be told."""
     found: set[str] = set()
-    for file in (store / FOLDER).glob("*.json"):
+    for file in paths.glob(store / FOLDER, "*.json"):
         directory, images = _read(file)
-        if directory and paths.exists(Path(directory)):
+        if directory and paths.may_exist(Path(directory)):
             found.update(images)
         else:
             file.unlink(missing_ok=True)

@@ -17,6 +17,7 @@ from balsa_node.agent.errors import VolumeError
 from balsa_node.agent.volumes import cleanup
 from balsa_tools import cli
 from tests.cluster.state.test_recognition import SPEC, having
+from tests.support.mishaps import obeying_modes
 
 
 def stopped_cluster(root: Path) -> Home:
@@ -248,3 +249,14 @@ def test_a_socket_in_a_folder_is_removed_too(tmp_path: Path) -> None:
     home = having(tmp_path / "c", f"{SPEC} journal/")
     os.mknod(home.journal / "recorder.sock", stat.S_IFSOCK)
     assert (layout.remove(home), home.root.exists()) == ([], False)
+
+
+@pytest.mark.costly
+def test_a_removal_fails_if_the_stores_disk_cannot_be_reached(tmp_path: Path) -> None:
+    home = stopped_cluster(tmp_path / "c")
+    (tmp_path / "disk").mkdir()
+    home.stores.symlink_to(home.stores.rename(tmp_path / "disk/store"))
+    (tmp_path / "disk").chmod(0)
+    with obeying_modes(), pytest.raises(ClusterError, match=r"cannot remove .*Permission denied"):
+        layout.remove(home)
+    (tmp_path / "disk").chmod(0o700)

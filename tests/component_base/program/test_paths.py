@@ -23,3 +23,23 @@ def test_a_path_in_a_closed_directory_raises(tmp_path, test):
     (tmp_path / "closed").mkdir(0)
     with obeying_modes(), pytest.raises(PermissionError):
         test(tmp_path / "closed/file")
+
+
+def test_a_path_that_cannot_be_looked_up_may_exist(tmp_path):
+    (tmp_path / "closed").mkdir(0)
+    with obeying_modes():
+        names = [name for name in ("closed", "closed/file", "absent") if paths.may_exist(tmp_path / name)]
+    assert names == ["closed", "closed/file"]
+
+
+def test_a_pattern_fails_only_on_a_closed_directory_that_could_hide_a_match(tmp_path):
+    for name in ("node-2/host", "node-1/host", "node-1/other", "other/host"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "node-file").touch()
+    (tmp_path / "other").chmod(0)
+    with obeying_modes():
+        assert paths.glob(tmp_path, "node-*/host") == [tmp_path / "node-1/host", tmp_path / "node-2/host"]
+        assert paths.glob(tmp_path / "absent", "*") == []
+        with pytest.raises(PermissionError):
+            paths.glob(tmp_path, "*/host")
+    (tmp_path / "other").chmod(0o700)

@@ -22,6 +22,7 @@ from balsa_node.images.errors import Damaged, EngineFailed, ImagesError, PullFai
 from balsa_node.images.interface import HeldImage
 from balsa_node.images.store import Name, Store, directory
 from tests.node.fake_kernel import Kernel
+from tests.support.mishaps import obeying_modes
 from tests.support.tables import Clock, awaited, outcome
 
 DATA = bytes(range(251)) * 3
@@ -282,3 +283,14 @@ async def test_failures_of_a_pull_keep_their_kind(workers: list[Any]) -> None:
     assert await awaited(ImagesError, pulls.pull("a")) == "the process that pulls images has ended"
     assert (await pulls.pull("a"), len(workers)) == (3, 2)
     await pulls.close()
+
+
+def test_images_do_not_count_as_unused_because_a_directory_is_closed(tmp_path: Path) -> None:
+    uses.Uses(tmp_path, tmp_path / "closed/node").add("a")
+    (tmp_path / "closed").mkdir(0)
+    with obeying_modes():
+        assert uses.in_use(tmp_path) == {"a"}
+        (tmp_path / "uses").chmod(0)
+        with pytest.raises(PermissionError):
+            uses.in_use(tmp_path)
+    (tmp_path / "uses").chmod(0o700)

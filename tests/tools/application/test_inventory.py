@@ -14,6 +14,7 @@ from balsa_tools.application import helm, inventory, releases
 from balsa_tools.application.helm import Release
 from balsa_tools.application.inventory import Entry, Inventory, ReleaseEntry
 from tests.support.builders import config_map
+from tests.support.mishaps import obeying_modes
 
 BALSA, KUBECTL = {"manager": "balsa", "operation": "Apply"}, {"manager": "kubectl", "operation": "Update"}
 
@@ -149,3 +150,12 @@ def test_an_object_has_one_entry_and_keeps_its_release(tmp_path: Path, uid, name
     known.objects[Key.of(first)].release = "a/db"
     known.put(second, uid, is_own=True)
     assert {key.namespace: each.release for key, each in known.objects.items()} == releases_by_namespace
+
+
+def test_another_file_in_a_closed_directory_keeps_its_objects(tmp_path: Path):
+    (other := Inventory(Home(tmp_path), tmp_path / "closed/other.yaml")).put(live(), "u", is_own=True)
+    other.save()
+    (tmp_path / "closed").mkdir(0)
+    with obeying_modes():
+        objects, _ = Inventory(Home(tmp_path), tmp_path / "balsa.yaml").of_other_files()
+    assert objects == list(other.objects.values())

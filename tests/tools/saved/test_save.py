@@ -27,6 +27,7 @@ from balsa_tools.saved import file, freeze, objects, save
 from balsa_tools.snapshots.restore import State
 from tests.node.images.build import Image, layer
 from tests.node.images.test_packed import load
+from tests.support.mishaps import obeying_modes
 
 
 def test_a_full_disk_names_the_file_and_keeps_the_earlier_one(tmp_path):
@@ -283,3 +284,10 @@ def test_the_objects_of_a_cluster_with_volumes_are_read_only_once(running, monke
     monkeypatch.setattr(health, "guarded", lambda *_, **__: (State(next(revisions), {}), save._OwnPart()))
     _, index = running.save()
     assert index.revision == 1
+
+
+@pytest.mark.parametrize("closed", ["nodes/node-1/local-volumes", "nodes/node-1", "cloud"])
+def test_volumes_in_a_closed_directory_are_not_left_out(tmp_path: Path, closed: str) -> None:
+    (tmp_path / closed).mkdir(0, parents=True)
+    with obeying_modes(), pytest.raises(PermissionError):
+        save._directories(Home(tmp_path))

@@ -166,14 +166,18 @@ class Inventory:
     def earlier_releases(self) -> dict[str, ReleaseEntry]:
         """Return the releases of this cluster file, and of those that are gone, since it may have been renamed."""
         gone = (
-            it for name, it in self._files.items() if not paths.exists(project_link.file_at(self._home, name))
+            it
+            for name, it in self._files.items()
+            if not paths.may_exist(project_link.file_at(self._home, name))
         )
         return {name: each for it in gone for name, each in it.releases.items()} | self.releases
 
     def of_other_files(self) -> tuple[list[Entry], set[str]]:
         """Return the object entries and the Helm release names of the other cluster files that still exist."""
         files = [
-            each for name, each in self._files.items() if paths.exists(project_link.file_at(self._home, name))
+            each
+            for name, each in self._files.items()
+            if paths.may_exist(project_link.file_at(self._home, name))
         ]
         return [each for it in files for each in it.objects], {each for it in files for each in it.releases}
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
-from balsa_base.program import durability, file_locks
+from balsa_base.program import durability, file_locks, paths
 from balsa_certs.files import keep_as_previous, remove_abandoned
 from balsa_control_plane.apiserver.storage import keys
 from balsa_launcher import health, settings
@@ -286,9 +286,9 @@ def _omissions_on_other_machines(spec: ClusterSpec, state: State) -> Iterator[st
 
 def _omissions_of_upgrade(home: Home) -> Iterator[str]:
     """Name the paths that an upgrade has shared. No setting lists them, and a copy does not share them."""
-    if paths := sorted(shared_paths.current(home)):
-        mounts = shlex.quote(",".join(f"{each}:{each}" for each in paths))
-        yield f"the data in {', '.join(paths)}; to share these paths with a copy, start it with --mounts {mounts}"
+    if shared := sorted(shared_paths.current(home)):
+        mounts = shlex.quote(",".join(f"{each}:{each}" for each in shared))
+        yield f"the data in {', '.join(shared)}; to share these paths with a copy, start it with --mounts {mounts}"
 
 
 def _describe_omissions(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Iterator[str]:
@@ -345,8 +345,8 @@ def _read_records(home: Home) -> dict[str, bytes]:
 
 
 def _glob_names(home: Home, globs: Iterable[str], pattern: str) -> list[str]:
-    paths = [path for each in globs for path in sorted(home.root.glob(each)) if not path.is_symlink()]
-    return [name for path in paths if re.fullmatch(pattern, name := str(path.relative_to(home.root)))]
+    matches = [path for each in globs for path in paths.glob(home.root, each) if not path.is_symlink()]
+    return [name for path in matches if re.fullmatch(pattern, name := str(path.relative_to(home.root)))]
 
 
 # ---- images
