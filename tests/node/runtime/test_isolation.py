@@ -280,7 +280,8 @@ async def test_what_a_container_writes_is_counted_and_goes_with_it(
     container = await pods.start(f"{script}; echo written; sleep 100")
     await pods.logged(container, "written")
     found = await runtime.writable_layer(container)
-    assert 4_000_000 <= found.bytes < 4_200_000
+    # The layer also has the mount points, whose number depends on where Python is installed.
+    assert 4_000_000 <= found.bytes < 5_000_000
     assert found.inodes > 4
     if runtime._host.isolation.layers_on_disk:
         assert len(written()) == 4
