@@ -18,6 +18,14 @@ from balsa_node import linux
 from balsa_node.trees import discard, remove
 
 
+@pytest.fixture(autouse=True)
+def _away_from_the_checkout(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A walk that loses its descriptor, as some mutants do, empties the working directory."""
+    monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
+
+
 def remove_without_capabilities(path: Path) -> None:
     only_permitted = (0, linux.effective_capabilities(), 0)
     with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=only_permitted) as thread:
