@@ -256,3 +256,19 @@ async def test_a_volume_that_points_to_the_directory_of_another_does_not_delete_
     read = AsyncMock(side_effect={"v": released}.get)
     await LocalVolumes(tmp_path, read, lambda: "v", AsyncMock(), SystemClock()).look()
     assert other.is_dir()
+
+
+async def test_a_shared_directory_of_the_same_name_does_not_keep_a_gone_volume_listed(tmp_path: Path) -> None:
+    for root in ("own", "shared"):
+        (tmp_path / root / "v").mkdir(parents=True)
+    report = AsyncMock()
+    volumes = LocalVolumes(
+        tmp_path / "own",
+        AsyncMock(return_value=None),
+        lambda: "v",
+        report,
+        SystemClock(),
+        shared=tmp_path / "shared",
+    )
+    await volumes.look()
+    report.assert_awaited_once_with("")
