@@ -510,7 +510,8 @@ def specification(home: Home, request: ChangeRequest) -> ClusterSpec:
 def _explain_write_error(home: Home, error: OSError) -> ClusterError:
     if error.errno in NO_ROOM:
         return _disk_full_error(home)
-    return ClusterError(f"cannot write to {home.root}: {error.strerror or error}")
+    path = error.filename if isinstance(error, PermissionError) and error.filename else home.root
+    return ClusterError(f"cannot write to {path}: {error.strerror or error}")
 
 
 def _disk_full_error(home: Home) -> ClusterError:
