@@ -156,7 +156,7 @@ def test_the_user_is_told_when_the_file_that_names_an_etcd_is_lost_too(tmp_path:
         pytest.param({1}, [store_members.mark_as_spare], False, id="spare data"),
         pytest.param({1}, [store_members.mark_as_spare, store_members.unmark], True, id="needed again"),
         pytest.param(set(), [Path.mkdir], False, id="no data"),
-        pytest.param(set(), [Path.mkdir, store_members.mark_as_removed], False, id="only a marker"),
+        pytest.param(set(), [Path.mkdir, lambda path: (path / "lock").touch()], False, id="only a lock"),
         pytest.param(set(), [store_members.mark_as_spare], False, id="no directory"),
     ],
 )
