@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -131,7 +130,10 @@ def read_before(write: Write, earlier_reads: Sequence[Read], since_s: float) -> 
 
 
 def common_prefix(one: bytes, other: bytes) -> bytes:
-    return one[: len(os.path.commonprefix([one, other]))]  # noqa: RUF071 - keys and values are no paths
+    differences = (
+        index for index, (own, others) in enumerate(zip(one, other, strict=False)) if own != others
+    )
+    return one[: next(differences, len(other))]
 
 
 def ended_s(request: Request) -> float:
