@@ -20,6 +20,7 @@ POD_KILL, POD_DELETE, POD_PAUSE = "pod-kill", "pod-delete", "pod-pause"
 POD_OOM, LINK_CUT, LINK_DELAY = "pod-oom", "link-cut", "link-delay"
 ROLLOUT, DRAIN, TIME_SKIP, POD_RESTART = "rollout", "drain", "time-skip", "pod-restart"
 TOKEN_RENEW, SECRET_RENEW = "token-renew", "secret-renew"
+LINK_RESET = "link-reset"
 POWER_LOSS = "power-loss"
 MACHINE = "machine"  # as a target of faults: all processes of a control-plane machine
 DIRECTIONS = ("both", "in", "out")
@@ -160,14 +161,14 @@ KINDS = {
         blocks_restarts=False,
     ),
     "node-loss": Kind(
-        help="a node loses its power, with all its pods",
+        help="a node crashes with all its pods; its disk keeps even unsynced data",
         component="node",
         kills=True,
         ends_pods=True,
         hooks=lambda _: {"deaf": True, "mute": True},
     ),
     "machine-loss": Kind(
-        help="a control-plane machine loses its power, with all its pods",
+        help="a control-plane machine crashes with all its pods; its disk keeps even unsynced data",
         component=MACHINE,
         pauses=True,  # a killed process would close its connections
         ends_pods=True,
@@ -212,6 +213,11 @@ KINDS = {
         takes_bare_pods=True,
     ),
     LINK_CUT: replace(_OF_LINK, help="packets between two workloads are lost", options=("namespace", "to")),
+    LINK_RESET: replace(
+        _OF_LINK,
+        help="a workload's connections to another are reset, and new ones are refused",
+        options=("namespace", "to"),
+    ),
     LINK_DELAY: replace(
         _OF_LINK, help="round trips between two workloads take longer", options=("namespace", "to", "delay")
     ),

@@ -1,4 +1,4 @@
-"""Starts and ends the process that holds one `link-cut` or `link-delay` (`link_filter.py`), for the supervisor.
+"""Starts and ends the process that holds one fault of a link (`link_filter.py`), for the supervisor.
 
 That process follows the API, for which the supervisor must never wait. So it reports in a file when the fault is in
 force, or why it cannot be, and whoever asked for the fault waits for that file.

@@ -1,4 +1,4 @@
-"""The process that holds one `link-cut` or `link-delay`. It follows the pods and Services of both sides, keeps the
+"""The process that holds one fault of a link. It follows the pods and Services of both sides, keeps the
 rules of `link_rules.py` in the pods' namespaces, and releases delayed packets when they are due.
 
 It ends when the fault's time is over, or with its standard input.
@@ -22,8 +22,8 @@ from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.gvr import PODS, SERVICES
 from balsa_control_plane.client.informer import InformerFactory
 from balsa_launcher.errors import ClusterError
-from balsa_launcher.faults import link, link_rules
-from balsa_launcher.faults.kinds import LINK_CUT, Fault
+from balsa_launcher.faults import link, link_reset, link_rules
+from balsa_launcher.faults.kinds import LINK_CUT, LINK_RESET, Fault
 from balsa_launcher.faults.link_rules import Side
 from balsa_launcher.home import Home
 from balsa_node.network.errors import FilterError, HolderGone, NetworkError
@@ -65,6 +65,8 @@ async def _keep_filters_current(client: Client, home: Home, lease: int, fault: F
         await informers.wait_synced()
         filters = _Filters(home, lease, fault)
         _check_local(filters.apply(*(each() for each in sides)))
+        if fault.kind == LINK_RESET:
+            filters.reset_connections(sides[1]())
         faults.tell(link.report_path(home, lease), 0, {"error": ""})
         with suppress(TimeoutError):
             async with asyncio.timeout(for_s):
@@ -109,7 +111,8 @@ class _Filters:
         """Update the rules for these two sides, and return those of their pods that have no network namespace on
         this machine. Raises NetworkError.
         """
-        wanted = link_rules.filtered(first, second, self._fault.kind == LINK_CUT, self._proxy_keeps_source)
+        is_one_sided = self._proxy_keeps_source or self._fault.kind == LINK_RESET
+        wanted = link_rules.filtered(first, second, self._fault.kind == LINK_CUT, is_one_sided)
         namespaces = self._holder.list("pod/")
         for name in self._delays.keys() - namespaces.keys():
             self._delays.pop(name).close()
@@ -122,12 +125,30 @@ class _Filters:
         addresses = set(local.values())
         return [each for each in (*first.pods, *second.pods) if not link_rules.pod_ips(each) & addresses]
 
+    def reset_connections(self, second: Side) -> None:
+        """Reset the open connections to the second side, of the pods that have rules. Raises ClusterError."""
+        pods = self._holder.list("pod/")
+        addresses = second.addresses()
+        servers = [pod for pod in pods.values() if pod.label.split(",")[0] in addresses]
+        proxies = self._holder.list("node/").values()
+        link_reset.reset(
+            {pods[name].path: others for name, others in self._applied.items() if name in pods},
+            [namespace.path for namespace in (*servers, *proxies)],
+        )
+
     def _install_pod_rules(self, name: str, path: str, others: frozenset[str]) -> None:
+        families = set(map(link_rules.family_of, others.union(self._applied.get(name, ()))))
+        if self._fault.kind == LINK_RESET:
+            refusal = (*expressions.first_of_connection(), expressions.reset())
+            for family in families:
+                run_in(path, link_rules.batch(self._table, family, others, [Hook.OUTPUT], *refusal).commit)
+            self._applied[name] = others
+            return
         hooks = (Hook.INPUT, Hook.OUTPUT) if self._fault.kind == LINK_CUT else (Hook.INPUT,)
         if self._fault.kind != LINK_CUT and name not in self._delays:
             queue = run_in(path, partial(HeldPackets, self._queue, _MAX_HELD_PACKETS))
             self._delays[name] = _Delay(queue, self._fault.delay_s)
-        for family in set(map(link_rules.family_of, others.union(self._applied.get(name, ())))):
+        for family in families:
             rules = partial(link_rules.batch, self._table, family, others, hooks)
             try:
                 # A queue that nobody reads loses packets silently. After a drop, a sender of UDP would get EPERM.

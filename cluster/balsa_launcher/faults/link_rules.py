@@ -1,4 +1,4 @@
-"""Works out which packets the faults `link-cut` and `link-delay` take, and builds their nftables rules. Pure.
+"""Works out which packets the faults of a link take, and builds their nftables rules. Pure.
 
 The rules lie in the network namespaces of the pods themselves. There a packet still has the cluster IP that its
 sender chose, so it does not matter how the service proxy forwards it, or which node the other pod is on. They keep
@@ -71,7 +71,7 @@ def filtered(first: Side, second: Side, is_cut: bool, proxy_keeps_source: bool) 
     return found
 
 
-def batch(table: str, family: int, others: Collection[str], hooks: Iterable[Hook], action: bytes) -> Batch:
+def batch(table: str, family: int, others: Collection[str], hooks: Iterable[Hook], *action: bytes) -> Batch:
     """Build the batch that replaces a table by one that applies `action` to the packets which come from `others`
     (at the hook INPUT) or go to them (OUTPUT). Only the addresses of `family` count.
     """
@@ -81,7 +81,7 @@ def batch(table: str, family: int, others: Collection[str], hooks: Iterable[Hook
     for hook in hooks:
         address = expressions.source(family) if hook is Hook.INPUT else expressions.destination(family)
         made.add_chain(table, hook.name.lower(), hook)
-        made.add_rule(table, hook.name.lower(), address, expressions.in_set(_OTHERS), action)
+        made.add_rule(table, hook.name.lower(), address, expressions.in_set(_OTHERS), *action)
     return made
 
 

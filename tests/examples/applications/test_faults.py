@@ -24,6 +24,8 @@ with open("/data/starts", "a") as file:
     file.write("x")
 kept = {}
 def round_trip(kind, address):
+    if kind == "forget":
+        return kept.clear()
     try:
         connection = kind == "kept" and kept.get(address) or socket.create_connection((address, 80), 1)
         kept.setdefault(address, connection)
@@ -121,6 +123,23 @@ def test_a_cut_link_is_silent_on_every_path_and_only_between_its_sides(site):
         site.cluster.apply(workload("late", "web", "node-2"))
         until(lambda: site.ask("late", f"new/{site.db}") == SILENT, "a new pod is cut off too", 60)
     assert all(isinstance(each, float) for each in site.trips("new"))
+
+
+def test_a_reset_link_breaks_idle_connections_and_refuses_new_ones(site):
+    def drop_kept_connections():
+        for name in ("near", "far", "db"):
+            site.ask(name, "forget/all")
+
+    drop_kept_connections()
+    assert all(isinstance(trip, float) for trip in site.trips("kept"))
+    with site.fault("link-reset app=web to=statefulset/db"):
+        assert site.trips("new")[:4] == ["ConnectionRefusedError"] * 4
+        assert isinstance(site.ask("other", f"new/{site.db}"), float)
+    *of_callers, of_db = site.trips("kept")
+    drop_kept_connections()
+    assert of_callers == ["ConnectionResetError"] * 4
+    assert isinstance(of_db, float), "a connection that the other side has opened stays"
+    assert all(isinstance(trip, float) for trip in site.trips("new"))
 
 
 def test_a_container_that_runs_out_of_memory_restarts_in_its_pod(site):

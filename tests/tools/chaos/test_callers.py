@@ -183,7 +183,7 @@ def test_broken_pods_are_replaced_and_not_broken_again(shop):
     output = run(shop.sim, "namespace/default --rounds 2 -- ./smoke-test.sh")
     assert "deployment/db keeps state in one replica, so its own outages are ignored" in output
     assert "the broken pods were replaced, so that the run can continue" in output
-    assert "? db cut off    it was left out: web did not recover from the restart" in output
+    assert "? db cut off    it was left out: web did not recover from an earlier outage of db" in output
 
 
 @pytest.mark.parametrize(

@@ -19,10 +19,12 @@ HAS_PODS = "--check 'deploy/web jsonpath={.status.readyReplicas}'"
 CUT = f"--rounds 1 --fault 'link-cut deploy/web to=service/db for=14s extend=30s tolerate=5m' {HAS_PODS}"
 
 
-def put_pod(sim, name, node, app="web", **spec):
+def put_pod(sim, name, node, app="web", kind="Deployment", **spec):
     spec = {"nodeName": node, "containers": [{"name": "c"}], **spec}
     status = {"phase": "Running", "conditions": READY}
-    return sim.put("pods", name, metadata=OWNED | {"labels": {"app": app}}, spec=spec, status=status)
+    owner = {"controller": True, "kind": kind, "name": app}
+    metadata = {"labels": {"app": app}, "ownerReferences": [owner]}
+    return sim.put("pods", name, metadata=metadata, spec=spec, status=status)
 
 
 def put_web(sim, container=(), kind="Deployment", ready=2, **pod):
@@ -36,7 +38,7 @@ def put_web(sim, container=(), kind="Deployment", ready=2, **pod):
         spec=spec,
         status={"readyReplicas": ready} if ready else {},
     )
-    return [put_pod(sim, f"web-{each}", f"node-{each}", **pod) for each in (1, 2)]
+    return [put_pod(sim, f"web-{each}", f"node-{each}", kind=kind, **pod) for each in (1, 2)]
 
 
 @pytest.fixture
@@ -101,6 +103,7 @@ def test_the_node_that_is_lost_has_no_dependency_if_there_is_such_a_node(shop):
         put_pod(shop, "db", node, "db")
         assert f"node-loss {other}" in run(shop, line)
     put_pod(shop, "db-2", "node-1", "db")
+    line = f"namespace/default {line}"
     shop.clock.after(1, lambda: put_web(shop, {"args": ["db"]}, ready=0))
     shop.clock.after(9, lambda: put_web(shop, {"args": ["db"]}))
     assert "~ node-loss" in run(shop, line), "an outage is tolerated when every node has the dependency"

@@ -20,7 +20,10 @@ from tests.support.tables import text
 pytestmark = pytest.mark.costly
 
 RUN = "chaos --seed 1 --store-clients 0 --order listed --rest 1s"
-OWNED = {"labels": {"app": "web"}, "ownerReferences": [{"controller": True}]}
+OWNED = {
+    "labels": {"app": "web", "pod-template-hash": "x"},
+    "ownerReferences": [{"controller": True, "kind": "ReplicaSet", "name": "web-x"}],
+}
 NO_PODS = " It stopped none of your pods; `balsa chaos deployment/NAME` targets them."
 AVAILABLE = "--check 'deploy/web condition=Available every=500ms'"
 
@@ -494,6 +497,7 @@ def test_the_node_of_a_workload_is_chosen_when_the_fault_begins(cluster):
                   deployment/web has a ready pod: it held again
           ✓ node-loss
         Everything held. The run had 1 fault in 4 s. It stopped pod/web in default.
+        not tested: the loss of unsynced data, because a lost node's disk keeps all that was written
         not judged: the work of web, beyond being ready and passing the checks; pass a test command after --
         not judged: whether data was lost, or work was done twice; give an --invariant
     """)

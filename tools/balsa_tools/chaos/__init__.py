@@ -3,7 +3,8 @@
 the plan             settings.py, words.py, plan.py and checks.py parse it into planned.py; schedule.py draws rounds
                      from the seed (pure); aim.py makes checks for a workload, and default_plan.py its faults
 a workload           its calls, which are observed; dependencies.py guesses them; leaders.py (Leases), liveness.py
-                     (probes), store_leaders.py (elections in the store), empty_dirs.py and databases.py
+                     (probes), store_leaders.py (elections in the store), empty_dirs.py and naming.py
+                     (which pods a run may replace)
 the faults           catalog has one class for each kind, on fault_kind.py, and they share a scene.py; strikes.py
                      finds their targets; drain.py, rollout.py, oom.py, endings.py and time_skip.py do longer work
 credentials          what the faults that renew tokens and Secrets know about pods

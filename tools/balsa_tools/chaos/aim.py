@@ -34,7 +34,8 @@ class Traits:
     leader_pause_s: int = 0  # if one of its pods holds a Lease: how long it takes until another has it
     cuts: tuple[str, ...] = ()  # the options of a `link-cut` for each of its dependencies
     has_invariant: bool = False
-    restarts: tuple[str, ...] = ()  # the words of a `pod-restart` for each of its dependencies
+    restarts: tuple[str, ...] = ()  # the words of a `pod-restart` for each dependency that the user has named
+    resets: tuple[str, ...] = ()  # the options of a `link-reset` for each other dependency
     has_service: bool = True  # one for its users
     is_store: bool = False  # it is the only replica of what others in the target keep their state in
     calls_api: bool = False  # it was seen to

@@ -19,7 +19,6 @@ from balsa_node.agent.probe_state import Timing
 from balsa_tools.chaos import (
     aim,
     catalog,
-    databases,
     dependencies,
     empty_dirs,
     leaders,
@@ -34,6 +33,7 @@ from balsa_tools.chaos.catalog.callers import GIVE_A_TEST
 from balsa_tools.chaos.catalog.links import HANG_S
 from balsa_tools.chaos.checks import COMMAND, PYTHON
 from balsa_tools.chaos.credentials import mounts, served
+from balsa_tools.chaos.naming import Named
 from balsa_tools.chaos.plan import Settings
 from balsa_tools.chaos.planned import Plan
 from balsa_tools.chaos.routing import Traffic
@@ -44,6 +44,7 @@ from balsa_tools.chaos.verdicts import UNPROVEN, Verdict
 _MAX_DEPENDENCIES = 8  # of one workload
 _MAX_PROBE_WAIT_S = 40  # a cut waits no longer for a liveness probe to run, and as long again for its verdict
 _MARGIN_S = 2
+_REFUSED_S = 3  # After a reset, connections are refused for about as long as a restart takes.
 _MAX_NAMED = 6
 _MAX_LEASE_S = 40  # the holder of a Lease that lasts longer is not paused until it expires
 _TAKEOVER_S = 5  # after a Lease has expired; client-go tries every 2 to 4.4 s
@@ -61,7 +62,10 @@ class Target:
         self.namespace = meta.namespace_of(next(iter(workloads.values())))
         self.is_default = not given.repeated.get("faults")
         self.stores: list[str] = []  # the workloads that get no fault of their availability
-        self._spared: dict[Callee, meta.Object] = {}  # the databases that are not restarted, each with a pod
+        is_whole_namespace = bool(aim.namespace_named(given.single.get("workload", "")))
+        self.named = Named(self.namespace, workloads.keys(), is_whole_namespace)
+        # The dependencies that keep their pods, each with whether the connections to it can be reset instead.
+        self._spared: dict[Callee, bool] = {}
         self._services = aim.listed(client, SERVICES, self.namespace)
         self._named = {
             name: self._guess_callees(each, True) for name, each in workloads.items() if self.is_default
@@ -88,10 +92,16 @@ class Target:
         return plan, Schedule(plan, strikes.all_victims(self._client))
 
     def unseen(self, scene: Scene) -> list[Verdict]:
-        """Give a verdict on each dependency that is not restarted, or that a workload names and has not called."""
+        """Give a verdict on each dependency that gets no outage, or that a workload names and has not called."""
         spared = [
-            Verdict(POD_RESTART, UNPROVEN, databases.reason(pod), f"{callee.name} not restarted")
-            for callee, pod in self._spared.items()
+            Verdict(
+                POD_RESTART,
+                UNPROVEN,
+                f"the run does not name it, and its connections cannot be reset. {self._how_to_restart(callee)}.",
+                f"{callee.name} not restarted",
+            )
+            for callee, is_reset in self._spared.items()
+            if not is_reset
         ]
         return spared + [
             Verdict(
@@ -103,6 +113,18 @@ class Target:
             )
             for name, callee in self._configured_but_unseen_callees(scene)
         ]
+
+    def not_tested(self) -> list[str]:
+        """List what the resets of connections leave out, compared with restarts."""
+        return [
+            f"a new address of {callee.name}, which this run does not name. {self._how_to_restart(callee)}"
+            for callee, is_reset in self._spared.items()
+            if is_reset
+        ]
+
+    def _how_to_restart(self, callee: Callee) -> str:
+        fault = f"{POD_RESTART} {callee.target} namespace={callee.namespace}"
+        return f"To replace its pods, run {self.named.command(fault)}"
 
     def not_checked(self, plan: Plan) -> list[str]:
         """List what the checks of this plan cannot notice, and what else runs in the namespace."""
@@ -174,20 +196,21 @@ class Target:
             for each in callees[:_MAX_DEPENDENCIES]
             if each.target and each.namespace != "kube-system"
         }
-        for callee, own in behind.items():
-            unnamed = (pod for pod in own if not self._is_named(pod))
-            if endangered := databases.lost_by_restart(self._client, unnamed):
-                self._spared[callee] = endangered[0]
+        linked = _with_own_network(self._client, workload, behind)
+        unnamed = [callee for callee, own in behind.items() if not all(map(self.named.covers, own))]
+        for callee in unnamed:
+            self._spared[callee] = self._spared.get(callee, True) and callee in linked
         secrets = served.to_read_again(self._client, pods)
         return aim.Traits(
             _leader_pause_s(self._client, pods),
-            tuple(_cuts(self._client, workload, behind)),
+            tuple(_cuts(workload, linked)),
             has_invariant,
             restarts=tuple(
                 f"{callee.target} namespace={callee.namespace}"
                 for callee, own in behind.items()
-                if own and callee not in self._spared
+                if own and callee not in unnamed
             ),
+            resets=tuple(f"{_to(callee)} for={_REFUSED_S}s" for callee in unnamed if callee in linked),
             has_service=bool(aim.for_users(workload, self._services)),
             is_store=name in self.stores,
             calls_api=any(each.key == directory.API for each in callees),
@@ -195,9 +218,6 @@ class Target:
             serves_certificate=any(each.certificate for each in secrets),
             mounts_secret=any(each.use.way == mounts.FILE for each in secrets),
         )
-
-    def _is_named(self, pod: meta.Object) -> bool:
-        return meta.namespace_of(pod) == self.namespace and directory.workload_of(pod) in self.workloads
 
     def _is_store(self, name: str, pods: list[meta.Object], called: set[str], scene: Scene | None) -> bool:
         """Tell whether a workload is the single replica of something that keeps state for the other workloads. Its
@@ -263,15 +283,27 @@ def _leader_pause_s(client: ClusterClient, pods: Sequence[meta.Object]) -> int:
     )
 
 
-def _cuts(
+def _with_own_network(
     client: ClusterClient, workload: meta.Object, behind: Mapping[Callee, list[meta.Object]]
-) -> Iterator[str]:
-    """Yield the options of a `link-cut` for each of the workload's dependencies that can be cut off. `behind`
-    has the pods of each.
-    """
+) -> list[Callee]:
+    """List the workload's dependencies whose link to it can get a fault. `behind` has the pods of each."""
     spec = workload["spec"]["template"]["spec"]
     if spec.get("hostNetwork") or control.call(client.home, {"op": "status"})["network"] != NetworkMode.NETNS:
-        return
+        return []
+    return [
+        callee
+        for callee, pods in behind.items()
+        if pods and not any(pod["spec"].get("hostNetwork") for pod in pods)
+    ]
+
+
+def _to(callee: Callee) -> str:
+    return f"to={callee.target} to-namespace={callee.namespace}"
+
+
+def _cuts(workload: meta.Object, callees: Sequence[Callee]) -> Iterator[str]:
+    """Yield the options of a `link-cut` for each of these dependencies of the workload."""
+    spec = workload["spec"]["template"]["spec"]
     timings = [Timing.of(each) for each in liveness.probes(spec)]
     probed_s = max((each.period_s + each.timeout_s for each in timings), default=0)
     killed_s = max(
@@ -280,9 +312,8 @@ def _cuts(
     lasting = f"for={max(HANG_S, min(probed_s, _MAX_PROBE_WAIT_S)) + _MARGIN_S:g}s"
     if timings:
         lasting += f" extend={min(killed_s, _MAX_PROBE_WAIT_S):g}s"
-    for callee, pods in behind.items():
-        if pods and not any(each["spec"].get("hostNetwork") for each in pods):
-            yield f"to={callee.target} to-namespace={callee.namespace} {lasting}"
+    for callee in callees:
+        yield f"{_to(callee)} {lasting}"
 
 
 def _start_s(pods: Sequence[meta.Object]) -> float:

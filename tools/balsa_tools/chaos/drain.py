@@ -23,7 +23,7 @@ from balsa_launcher.client import FAILURES, ClusterClient
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.lifecycle import eviction
 from balsa_launcher.wording import failure
-from balsa_tools.chaos import aim
+from balsa_tools.chaos import aim, strikes
 from balsa_tools.chaos.planned import Strike
 
 STEP_INTERVAL_S = 0.5
@@ -167,7 +167,8 @@ class Drain:
         return aim.listed(self._client, gvr.NODES, "", "balsa.dev/hollow!=true")
 
     def _list_pods(self) -> list[meta.Object]:
-        return aim.listed(self._client, gvr.PODS, self._namespace, self._selector)
+        pods = aim.listed(self._client, gvr.PODS, self._namespace, self._selector)
+        return [pod for pod in pods if strikes.belongs_to(pod, self._strike.entry.hosting)]
 
 
 def _attempt(write: Callable[[], tuple[int, str]]) -> tuple[int, str]:

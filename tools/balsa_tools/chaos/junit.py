@@ -33,9 +33,8 @@ def document(outcome: Outcome) -> str:
             )
         SubElement(case, "system-out").text = "\n".join(filter(None, (each.text, *each.evidence)))
     whole = SubElement(suite, "testcase", classname=_CLASS, name="the run as a whole")
-    SubElement(
-        whole, "system-out"
-    ).text = f"{outcome.headline}. {outcome.summary()}\nreplay: {outcome.replay}"
+    summary = [f"{outcome.headline}. {outcome.summary()}", *outcome.gaps(), f"replay: {outcome.replay}"]
+    SubElement(whole, "system-out").text = "\n".join(summary)
     is_shown = outcome.status == EXIT_VIOLATED and suite.find("testcase/failure") is not None
     if outcome.status != EXIT_HELD and not is_shown:
         element = Element("failure" if outcome.status == EXIT_VIOLATED else "error", message=outcome.headline)

@@ -22,6 +22,7 @@ from balsa_launcher.wording import counted, elapsed, join_with_and
 from balsa_tools.chaos import aim, lost_pods, strikes, time_skip
 from balsa_tools.chaos.lost_pods import Fate, Stage, View
 
+UNSYNCED_DATA = "the loss of unsynced data, because a lost node's disk keeps all that was written"
 KIND = "node-loss"
 _POLL_S, _IDLE_POLL_S = 0.2, 1.0
 _DEFAULT_GRACE = "50s"  # of the controller manager's --node-monitor-grace-period

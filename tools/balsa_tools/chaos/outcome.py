@@ -311,6 +311,7 @@ class Outcome:
     remarks: list[str] = field(default_factory=list)  # what was left unchecked on purpose
     first_term: Election | None = None  # the store's, when the run began
     not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
+    not_tested: list[str] = field(default_factory=list)  # what real failures do, and these faults did not
     services: list[outages.Availability] = field(default_factory=list)
     is_of_program: bool = False  # the faults struck a program on a temporary store, which has no pods
     failed_api_requests: int = 0  # of the clients whose answers are checked
@@ -378,6 +379,11 @@ class Outcome:
             lines.append(f"{counted(self.failed_api_requests, 'more request')} to the Kubernetes API failed")
         return [*lines, *map(str, self.services)]
 
+    def gaps(self) -> list[str]:
+        """Return a line for everything that the run has left uncovered."""
+        untested = [f"not tested: {text}" for text in dict.fromkeys(self.not_tested)]
+        return [*untested, *(f"not judged: {text}" for text in self.not_checked)]
+
     def findings(self) -> list[str]:
         """Return the sentences that follow the summary: what failed, what was tolerated, and what is in doubt."""
         hints = [
@@ -385,7 +391,7 @@ class Outcome:
             for name in self._failed_functions()
             if self.status == EXIT_HELD
         ]
-        hints += [f"not judged: {each}" for each in self.not_checked]
+        hints += self.gaps()
         if {each.number for each in self.rounds} <= {each.round for each in self.verdicts} and self.verdicts:
             # The verdicts have said what happened in the rounds.
             others = [each for each in self.violations if not each.startswith(("In round", UNRECOVERED))]

@@ -6,11 +6,11 @@ Without both, the verdict says only what failed. Nor is a remedy given that coul
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from balsa_control_plane.api import meta
-from balsa_tools.chaos import databases
 from balsa_tools.chaos.empty_dirs import Filled
 from balsa_tools.chaos.leaders import Leadership
 from balsa_tools.chaos.routing import Traffic
@@ -19,6 +19,11 @@ STEP_DOWN = (
     "Make a leader step down unless it has renewed its Lease in time, by an update with its resourceVersion."
 )
 _HOOK_S = 5
+# The images and the usual names of servers whose replicas do not share their data. This protects no pod.
+_STATEFUL_NAMES = re.compile(
+    r"db|database|cache|queue|broker|redis|valkey|memcached|postgres(ql)?|mysql|mariadb|mongo(db)?|rabbitmq"
+    r"|nats|kafka|etcd|(elastic|open)search|minio|couchdb|influxdb|clickhouse|vault|consul|prometheus"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +90,10 @@ def is_stateful(before: Placement, traffic: Traffic) -> bool:
     if keeps_data(before) or traffic.speaks_http is False:
         return True
     name = meta.nested(before.workload, "metadata", "name", default="")
-    return databases.has_name_of_one(name, before.workload["spec"]["template"]["spec"])
+    containers = before.workload["spec"]["template"]["spec"]["containers"]
+    images = (container.get("image", "").rpartition("/")[2] for container in containers)
+    names = (name.rpartition("-")[2], *(re.split("[:@]", image)[0] for image in images))
+    return any(map(_STATEFUL_NAMES.fullmatch, names))
 
 
 def has_claim(spec: meta.Object) -> bool:

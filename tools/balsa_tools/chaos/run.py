@@ -26,6 +26,7 @@ from balsa_tools.chaos import api_check, catalog, probes, services, steady, time
 from balsa_tools.chaos.calls import observer
 from balsa_tools.chaos.calls.directory import Callee, workload_of
 from balsa_tools.chaos.default_plan import Target
+from balsa_tools.chaos.naming import Named
 from balsa_tools.chaos.outcome import Call, Outcome, Record
 from balsa_tools.chaos.planned import Plan, Strike
 from balsa_tools.chaos.recovery import POLL_INTERVAL_S, Recovery
@@ -55,7 +56,10 @@ class Run:
         self._outcome = Outcome(plan.seed, time.time())
         self._store = StoreCheck(ask, plan, self._outcome, self._elapsed_s, export)
         self._scene = Scene(
-            self._elapsed_s, self._outcome, workloads=target.workloads.keys() if target else ()
+            self._elapsed_s,
+            self._outcome,
+            named=target.named if target else Named(),
+            has_own_plan=target is None and not plan.entries,
         )
         self._task: asyncio.Task[None] | None = None
         self._rounds: Rounds | None = None
@@ -179,6 +183,7 @@ class Run:
     async def _plan_again(self, target: Target, watchers: Watchers) -> Iterable[Sequence[Strike]]:
         self._plan, planned = await asyncio.to_thread(target.plan, self._scene)
         self._outcome.verdicts += target.unseen(self._scene)
+        self._outcome.not_tested += target.not_tested()
         await watchers.drop_checks_of(target.stores)
         for each in target.stores:
             self._say(

@@ -9,6 +9,7 @@ from balsa_control_plane.api import meta
 from balsa_launcher.health.monitor import Monitor
 from balsa_tools.chaos.calls.directory import workload_of
 from balsa_tools.chaos.calls.observer import Observer
+from balsa_tools.chaos.naming import Named
 from balsa_tools.chaos.outcome import LOOK, REQUEST, RUN, Outcome, Record, is_slow
 from balsa_tools.chaos.planned import Entry
 from balsa_tools.chaos.routing import Traffic
@@ -23,12 +24,17 @@ class Scene:
     traffic: Traffic = field(default_factory=Traffic)
     has_skipped_first: bool = False  # the cluster had skipped no time before this run did
     observer: Observer | None = None  # None if calls are not observed
-    workloads: Collection[str] = ()  # those that the run is aimed at, if any
+    named: Named = field(default_factory=Named)  # what the run is aimed at, if anything
+    has_own_plan: bool = False  # The user has given neither a workload nor a fault.
     # By a callee's key, the workloads that were found not to connect to it again.
     fragile: dict[str, set[str]] = field(default_factory=dict)
     traffics: dict[str, Traffic] = field(default_factory=dict)  # of the checks of single workloads
     prepared: dict[Entry, object] = field(default_factory=dict)  # what `FaultKind.prepare` leaves for a round
     monitors: Collection[Monitor] = ()  # of the cluster's own services
+
+    @property
+    def workloads(self) -> Collection[str]:
+        return self.named.workloads
 
     def remark(self, text: str) -> None:
         """Add a line to the account of the present round."""

@@ -16,6 +16,7 @@ from balsa_launcher.errors import NO_API, ClusterError
 from balsa_launcher.faults.kinds import KINDS, MACHINE, Fault
 from balsa_launcher.home import Home
 from balsa_tools.chaos import aim
+from balsa_tools.chaos.calls.directory import workload_of
 from balsa_tools.chaos.planned import Entry
 from balsa_tools.chaos.words import BadPlan
 
@@ -69,8 +70,17 @@ def running(client: ClusterClient, target: str, namespace: str) -> list[dict[str
     return [
         each
         for each in aim.listed(client, gvr.PODS, namespace, selector)
-        if each["status"].get("phase") == "Running" and not meta.is_deleting(each)
+        if each["status"].get("phase") == "Running"
+        and not meta.is_deleting(each)
+        and belongs_to(each, target)
     ]
+
+
+def belongs_to(pod: meta.Object, target: str) -> bool:
+    """Tell whether a pod that matches a target's labels is the target's own. The selector of a workload may also
+    match the pods of others.
+    """
+    return not aim.is_workload(target) or workload_of(pod) == aim.spelled_out(target)
 
 
 def pods(ask: ClusterClient, entry: Entry) -> dict[str, bool]:

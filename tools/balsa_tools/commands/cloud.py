@@ -32,7 +32,7 @@ from balsa_tools.commands.hints import as_typed, say
 EXAMPLES = """\
 examples:
   balsa cloud rm node-3                           the Node is deleted, and its pods are recreated elsewhere
-  balsa cloud stop node-2                         its power fails; `balsa cloud start node-2` turns it on again
+  balsa cloud stop node-2                         it crashes; `balsa cloud start node-2` turns it on again
   balsa cloud fault load-balancer --delay 60s     new load balancers take a minute
   balsa cloud fault volume --error "no quota"     new volumes cannot be created
 

@@ -1,4 +1,4 @@
-"""`balsa kill NODE --whole-node`: a node loses its power, and the command reports what becomes of its pods.
+"""`balsa kill NODE --whole-node`: a node crashes, and the command reports what becomes of its pods.
 
 The loss is the fault `node-loss`, which the supervisor holds until `balsa resume` ends it.
 """
@@ -16,7 +16,7 @@ from balsa_launcher.faults.kinds import MAX_LEASE_S, Fault
 from balsa_launcher.health import absences, store_refusal
 from balsa_launcher.state import spec_file
 from balsa_launcher.wording import counted
-from balsa_tools.chaos.lost_node import KIND, LostNodes
+from balsa_tools.chaos.lost_node import KIND, UNSYNCED_DATA, LostNodes
 from balsa_tools.commands import targets
 from balsa_tools.commands.hints import say
 
@@ -88,6 +88,7 @@ def _lose(client: ClusterClient, names: Sequence[str], for_s: float | None, repo
         pods = counted(report.pod_count(name), "pod") if report else "its pods"
         lasting = f" for {for_s:g} s" if for_s else ""
         say(f"killed {name}{lasting}, with its network and {pods}", flush=True)
+    _say(f"not tested: {UNSYNCED_DATA}")
 
 
 def _way_back(names: Sequence[str]) -> str:

@@ -48,7 +48,8 @@ def arguments(parser: ArgumentParser) -> None:
         parser.add_argument(
             "--whole-node",
             action="store_true",
-            help="take the node's pods and network down too, until `balsa resume`, and report where the pods move",
+            help="take the node's pods and network down too, until `balsa resume`, and report where the pods move; "
+            "the node's disk keeps even unsynced data",
         )
         parser.add_argument(
             "--skip-waits",

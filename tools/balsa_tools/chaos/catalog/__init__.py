@@ -1,11 +1,11 @@
 """The kinds of faults, each as one class with its plan, its injection, its evidence and its remedies.
 
     processes.py  faults of processes, nodes and machines      pods.py    pod-kill, pod-pause and pod-oom
-    graceful.py   rollout, pod-delete and drain                links.py   link-cut and link-delay
+    graceful.py   rollout, pod-delete and drain                links.py   link-cut, link-reset and link-delay
     skip.py       time-skip                                    restart.py pod-restart
     clients.py    faults of the store's clients
     token_renew.py and secret_renew.py, with what they know in `balsa_tools/chaos/credentials`
-    callers.py    what link-cut and pod-restart demand of the pods that call a dependency
+    callers.py    what link-cut, link-reset and pod-restart demand of the pods that call a dependency
 
 A new kind needs its class, its place in `_CLASSES`, and its declaration in `balsa_launcher/faults/kinds.py`. One
 that only sets a hook in a process needs no class of its own.
@@ -19,7 +19,7 @@ from balsa_launcher.client import ClusterClient
 from balsa_launcher.faults import kinds
 from balsa_tools.chaos.catalog.clients import ClientFault
 from balsa_tools.chaos.catalog.graceful import Drain, PodDelete, Rollout
-from balsa_tools.chaos.catalog.links import LinkCut, LinkDelay
+from balsa_tools.chaos.catalog.links import LinkCut, LinkDelay, LinkReset
 from balsa_tools.chaos.catalog.pods import PodKill, PodOom, PodPause
 from balsa_tools.chaos.catalog.processes import NodeLoss, Partition, ProcessFault
 from balsa_tools.chaos.catalog.restart import PodRestart
@@ -35,6 +35,7 @@ from balsa_tools.chaos.planned import Strike
 # begins before the first round, so that fault is the last before pods are replaced.
 _CLASSES: tuple[type[FaultKind], ...] = (
     PodRestart,
+    LinkReset,
     LinkCut,
     SecretRenew,
     TokenRenew,

@@ -89,13 +89,17 @@ class OutageOfDependency(FaultKind):
         return await self._quiet_worker() or self._lack_of_evidence()
 
     def repair(self) -> bool:
-        """Delete the broken callers that a controller replaces, and tell whether there were any."""
-        replaceable = [each for each in self._broken if meta.controller_of(each)]
+        """Delete the broken callers that the user has named and that a controller replaces. Tell whether there
+        were any."""
+        replaceable = [pod for pod in self._broken if meta.controller_of(pod) and self._may_replace(pod)]
         return bool(replaceable and pod_faults.delete(self.cluster, replaceable, {"gracePeriodSeconds": 1}))
 
     def evidence(self) -> list[str]:
         back = [each for each in self._observed_links() if each.works_since(self._back_s)]
         return [f"{_caller_names(back)} reached {self.dependency} again"] if back else []
+
+    def _may_replace(self, pod: meta.Object) -> bool:
+        return self.scene.named.covers(pod)
 
     async def _record_baseline_links(
         self, callers: Sequence[meta.Object], callees: Sequence[meta.Object]

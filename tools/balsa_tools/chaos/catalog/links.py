@@ -1,4 +1,4 @@
-"""The faults of the link between two workloads: `link-cut` and `link-delay`."""
+"""The faults of the link between two workloads: `link-cut`, `link-reset` and `link-delay`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from balsa_control_plane.client.gvr import SERVICES
 from balsa_launcher import control
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults import link
-from balsa_launcher.faults.kinds import KINDS, LINK_CUT, LINK_DELAY
+from balsa_launcher.faults.kinds import KINDS, LINK_CUT, LINK_DELAY, LINK_RESET
 from balsa_tools.chaos import aim, checks, liveness, probes, strikes
 from balsa_tools.chaos.calls.graph import Graph
 from balsa_tools.chaos.calls.packets import Socket
@@ -23,7 +23,7 @@ from balsa_tools.chaos.calls.stalls import Stalls
 from balsa_tools.chaos.catalog import callers
 from balsa_tools.chaos.fault_kind import FaultKind, Finding, Landing, Syntax, unproven, warning
 from balsa_tools.chaos.outcome import RUN
-from balsa_tools.chaos.planned import Entry
+from balsa_tools.chaos.planned import EXPECTED_OUTAGE_S, Entry
 from balsa_tools.chaos.words import selector
 
 HANG_S = 12.0  # a client with a timeout of 10 s has given up by then, also on a busy machine
@@ -78,7 +78,67 @@ class LinkDelay(LinkFault):
     name = LINK_DELAY
 
 
-class LinkCut(LinkFault, callers.OutageOfDependency):
+class _LinkOutage(LinkFault, callers.OutageOfDependency):
+    """A fault that takes the pods of the option `to` away from its target."""
+
+    async def _record_both_sides(self) -> None:
+        sides = ((self.entry.target, self.entry.namespace), (self.entry.to, self.entry.to_namespace))
+        await self._record_baseline_links(
+            *[await asyncio.to_thread(strikes.running, self.cluster, *side) for side in sides]
+        )
+
+    def _may_replace(self, pod: meta.Object) -> bool:
+        return True  # The callers are the fault's own target.
+
+
+class LinkReset(_LinkOutage):
+    """The fault `link-reset`: the target's connections to another workload are reset, and new ones are refused for
+    a while. To the callers that is like a restart at the same address, but the other side keeps its pods.
+    """
+
+    name = LINK_RESET
+    _was_called = False
+
+    @classmethod
+    def complete(cls, entry: Entry) -> Entry:
+        """Tolerate the expected outage, unless the plan sets a tolerance."""
+        return replace(entry, tolerate_s=entry.tolerate_s or EXPECTED_OUTAGE_S)
+
+    @classmethod
+    def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        for options in traits.resets:
+            yield f"{workload} {options}"
+
+    @classmethod
+    def label(cls, entry: Entry) -> str:
+        return f"connections to {callers.plain(entry.to)} reset"
+
+    async def begin(self) -> list[str]:
+        await self._record_both_sides()
+        self.planned_s = None
+        return await self._inject_in_thread(replace(self.strike, for_s=self.strike.for_s + _SLACK_S))
+
+    async def finish(self) -> Finding | None:
+        reset_s = self.scene.clock()
+        try:
+            await asyncio.sleep(self.strike.for_s)
+            await self._note_return()
+        finally:
+            self.end()
+        # A refused packet never leaves its pod, so a call shows only by the request that it makes fail.
+        has_tried = any(link.tried_s > reset_s for link in self._observed_links())
+        self._was_called = has_tried or self.scene.was_felt("", reset_s, self.scene.clock())
+        return None
+
+    def _lack_of_evidence(self) -> Finding | None:
+        if not self._kept and not self._was_called:
+            return callers.not_called(self.dependency, "meanwhile")
+        if self.scene.observer is None or self.evidence():
+            return None
+        return callers.not_called(self.dependency, "afterwards")
+
+
+class LinkCut(_LinkOutage):
     """The fault `link-cut`: all packets between two workloads are lost.
 
     The pods that have lost what they depend on may answer with errors meanwhile, or stop being ready. They must not
@@ -100,24 +160,20 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
         return f"{callers.plain(entry.to)} cut off" if aim.is_workload(entry.target) else ""
 
     def ruled_out(self) -> str:
-        """Say why the cut is skipped, if the caller has not even recovered from a restart of this dependency."""
+        """Say why the cut is skipped, if the caller has not even recovered from a restart or a reset."""
         if self.scene.observer is None or not self.scene.fragile:
             return ""
         keys = self.scene.observer.graph.keys_of(
             strikes.running(self.cluster, self.entry.to, self.entry.to_namespace)
         )
         is_fragile = any(self._target_workload in self.scene.fragile.get(each, ()) for each in keys)
-        return (
-            f"{callers.plain(self._target_workload)} did not recover from the restart" if is_fragile else ""
-        )
+        caller = callers.plain(self._target_workload)
+        return f"{caller} did not recover from an earlier outage of {self.dependency}" if is_fragile else ""
 
     async def begin(self) -> list[str]:
         """Record the calls between the two sides, and then cut the link."""
         entry, self.planned_s = self.entry, None
-        sides = ((entry.target, entry.namespace), (entry.to, entry.to_namespace))
-        await self._record_baseline_links(
-            *[await asyncio.to_thread(strikes.running, self.cluster, *each) for each in sides]
-        )
+        await self._record_both_sides()
         self._liveness = await asyncio.to_thread(self._tally_liveness_kills)
         self._readiness = await asyncio.to_thread(liveness.readiness_failures, self.cluster, self._callers)
         async with AsyncExitStack() as opened:

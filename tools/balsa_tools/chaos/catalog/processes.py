@@ -10,14 +10,18 @@ from collections.abc import Collection, Iterator, Mapping
 
 from balsa_base.program.waiting import Polls
 from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import PODS
 from balsa_launcher import control
 from balsa_launcher.client import ClusterClient, other_servers
 from balsa_launcher.components import COMPONENTS
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS, MAX_LEASE_S
-from balsa_tools.chaos import aim, databases, dependencies, steady, strikes
+from balsa_tools.chaos import aim, dependencies, steady, strikes, work
+from balsa_tools.chaos.calls.directory import workload_of
 from balsa_tools.chaos.catalog import skip
 from balsa_tools.chaos.fault_kind import FaultKind, Finding, Landing, Syntax
+from balsa_tools.chaos.lost_node import UNSYNCED_DATA
+from balsa_tools.chaos.naming import Named
 from balsa_tools.chaos.planned import EXPECTED_OUTAGE_S, ON_PROCESSES, Entry, Strike
 from balsa_tools.chaos.scene import Scene
 from balsa_tools.chaos.words import BadPlan
@@ -51,7 +55,11 @@ class ProcessFault(FaultKind):
     def aimed(
         cls, client: ClusterClient, strike: Strike, spare: Collection[str], scene: Scene | None = None
     ) -> Strike:
-        """Choose one of the nodes that run the workload which `hosting=` names."""
+        """Choose one of the nodes that run the workload which `hosting=` names. In Balsa's own plan, prefer a node
+        without pods for a fault that would end them.
+        """
+        if scene is not None and scene.has_own_plan and strike.fault.kind == NodeLoss.name:
+            return _on_empty_node(client, strike, spare, scene)
         if strike.processes or not strike.entry.hosting:
             return strike
         names = strikes.hosts(client, strike.entry, spare)
@@ -82,13 +90,23 @@ class ProcessFault(FaultKind):
         return lease, names
 
     def ruled_out(self) -> str:
-        """Also leave out a fault of Balsa's own choice that would cost a database its data."""
-        is_own_choice = self.entry.spares_dependencies or not self.plan.entries
+        """Also leave out a fault of Balsa's own choice that would end a pod which the user has not named."""
+        is_own_choice = self.entry.spares_dependencies or self.scene.has_own_plan
         if is_own_choice and KINDS[self.entry.kind].ends_pods:
-            endangered = _endangered(self.cluster, self.entry, self.scene)
-            if nodes := endangered.keys() & steady.nodes_of(self.cluster, [self.strike]):
-                return databases.reason(endangered[min(nodes)])
+            nodes = steady.nodes_of(self.cluster, [self.strike])
+            for pod in _unnamed_pods(self.cluster, self.entry, self.scene):
+                if pod["spec"]["nodeName"] in nodes:
+                    return self._describe_unnamed(pod)
         return super().ruled_out()
+
+    def _describe_unnamed(self, pod: meta.Object) -> str:
+        fault = f"{self.entry.kind} {self.strike.processes[0]} for={self.strike.for_s:g}s"
+        if self.entry.skip_s:
+            fault += f" skip={self.entry.skip_s}s wait={self.entry.pod_wait_s:g}s"
+        return (
+            f"{pod['spec']['nodeName']} runs {workload_of(pod)} in {meta.namespace_of(pod)}, which this run does not "
+            f"name. To end its pods too, run {self.scene.named.command(fault)}."
+        )
 
     async def begin(self) -> list[str]:
         """Inject the fault, and note which pods it stops or silences."""
@@ -101,6 +119,8 @@ class ProcessFault(FaultKind):
         struck = await self._inject_in_thread(
             dataclasses.replace(strike, for_s=MAX_LEASE_S) if self.entry.skip_s else strike
         )
+        if KINDS[strike.fault.kind].ends_pods:
+            self.scene.outcome.not_tested.append(UNSYNCED_DATA)
         self._machine = min(strikes.place_of(self.cluster, each, strike.fault.kind)[0] for each in struck)
         return struck
 
@@ -131,7 +151,7 @@ class Partition(ProcessFault):
 
 
 class NodeLoss(ProcessFault):
-    """The fault `node-loss`: a node loses its power, with all its pods."""
+    """The fault `node-loss`: a node crashes with all its pods. Its disk keeps all that was written."""
 
     name = "node-loss"
 
@@ -150,7 +170,7 @@ def _sparing_dependencies(
     """
     entry = strike.entry
     if KINDS[entry.kind].ends_pods:
-        endangered = strikes.hosting(client, list(_endangered(client, entry, scene).values()))
+        endangered = strikes.hosting(client, _unnamed_pods(client, entry, scene))
         nodes = [node for node in nodes if node not in endangered] or nodes
     needed = strikes.hosting(client, _pods_of_dependencies(client, entry, scene))
     own = {meta.uid_of(each) for each in strikes.running(client, entry.hosting, entry.namespace)}
@@ -170,12 +190,31 @@ def _sparing_dependencies(
     return nodes, strike
 
 
-def _endangered(client: ClusterClient, entry: Entry, scene: Scene | None) -> dict[str, meta.Object]:
+def _on_empty_node(client: ClusterClient, strike: Strike, spare: Collection[str], scene: Scene) -> Strike:
+    """Move a fault from a node with pods to one without, if there is any."""
+    occupied = strikes.hosting(client, _unnamed_pods(client, strike.entry, scene))
+    nodes = {name for name, component in strikes.victims(client.home).items() if component == "node"}
+    empty = sorted(nodes - occupied - set(spare))
+    if occupied.isdisjoint(strike.processes) or not empty:
+        return strike
+    return dataclasses.replace(strike, processes=(random.Random(strike.lot).choice(empty),))
+
+
+def _unnamed_pods(client: ClusterClient, entry: Entry, scene: Scene | None) -> list[meta.Object]:
+    """List the live pods on all nodes that neither the run nor the fault names, apart from the run's own probes."""
     if client.spec.is_store_only:
-        return {}
-    return databases.lost_with_nodes(
-        client, entry.namespace, [entry.hosting, *(scene.workloads if scene else ())]
-    )
+        return []
+    of_run = scene.named if scene else Named()
+    hosted = strikes.running(client, entry.hosting, entry.namespace) if entry.hosting else []
+    of_fault = Named(entry.namespace, set(map(workload_of, hosted)))
+    return [
+        pod
+        for pod in aim.listed(client, PODS, "")
+        if pod["spec"].get("nodeName")
+        and meta.nested(pod, "status", "phase") not in ("Succeeded", "Failed")
+        and not (of_run.covers(pod) or of_fault.covers(pod))
+        and not meta.namespace_of(pod).startswith(work.PREFIX)
+    ]
 
 
 def _pods_of_dependencies(client: ClusterClient, entry: Entry, scene: Scene | None) -> list[meta.Object]:
