@@ -42,7 +42,7 @@ pytestmark = pytest.mark.timeout(400)
 @pytest.fixture
 def chaos(tmp_path):
     def run(*words):
-        command = [sys.executable, "-m", "balsa_cluster", "chaos", "-o", "json", *words]
+        command = [sys.executable, "-m", "balsa_cluster", "chaos", "-o", "json", "--port=0", *words]
         done = subprocess.run(
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
         )
@@ -80,7 +80,7 @@ def test_the_five_bugs_are_found_and_explained(chaos, seed, tmp_path):
     for bug in bugs.values():
         assert "(pid " in bug["seen"][0]
         assert bug["seen"][-1].startswith("fix: ")
-    assert f"chaos --app {shlex.quote(service('service.py'))} --seed {seed} -- " in report["replay"]
+    assert f"chaos --app {shlex.quote(service('service.py'))} --port 0 --seed {seed} -- " in report["replay"]
     assert len(ElementTree.parse(tmp_path / "junit.xml").findall(".//failure")) == 5
     assert "the reply was lost" in (tmp_path / "report.html").read_text()
 

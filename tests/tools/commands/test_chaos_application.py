@@ -1,12 +1,15 @@
 """`balsa chaos --app` gives the program a temporary store, and removes that store however the run ends."""
 
 import os
+import socket
 import tempfile
+from contextlib import nullcontext
 
 import pytest
 
+from balsa_launcher.errors import ClusterError
 from balsa_tools.chaos.application import run
-from balsa_tools.commands import chaos_application
+from balsa_tools.commands import chaos_port
 from tests.cluster.simulated.cluster import names_in
 
 
@@ -25,6 +28,8 @@ def temporary(sim, monkeypatch):
         ("--app true --dry-run", "so it takes no dry-run"),
         ("--app true --fault kill", "a fault of --app must be one of lose-reply, "),
         ("--app true -- ./missing", "the command ./missing that follows --app is not found"),
+        ("--app true --port 70000", "port must be"),
+        ("--port 0", "--port needs --app"),
         ("--app ' '", "--app needs the command line of a program"),
     ],
 )
@@ -46,7 +51,7 @@ def test_the_program_is_led_to_a_temporary_store(sim, temporary, monkeypatch, is
 
     given = {}
     monkeypatch.setattr(run, "run", test_program)
-    monkeypatch.setattr(chaos_application, "_is_free", lambda _: True)
+    monkeypatch.setattr(chaos_port, "reserved", lambda _: nullcontext())
     monkeypatch.setenv("ETCD_ENDPOINTS", "http://127.0.0.1:1")
     output = sim.balsa("chaos --app ./service --seed 7 --fault lose-reply --tolerate 3s -- true")
     assert given["ETCDCTL_ENDPOINTS"] == given["ETCD_ENDPOINTS"] == "http://127.0.0.1:2379"
@@ -56,3 +61,25 @@ def test_the_program_is_led_to_a_temporary_store(sim, temporary, monkeypatch, is
     assert output.endswith(f"exit {status}\n")
     assert (sim.directory / "report.html").exists()
     assert names_in(temporary) == []
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "127.0.0.2", "::1"])
+def test_the_program_does_not_start_beside_another_server(sim, temporary, address):
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with socket.create_server((address, 0), family=family) as server:
+        port = server.getsockname()[1]
+        output = sim.balsa(f"chaos --app 'touch started' --port {port}")
+    assert f"port {port} is taken" in output
+    assert output.index("Stop that server") < output.index("--port N") < output.index("safe only for")
+    assert output.endswith("exit 3\n")
+    assert not (sim.directory / "started").exists()
+    assert names_in(temporary) == []
+
+
+def test_two_runs_do_not_both_get_a_port_that_no_store_has_bound_yet():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+    with chaos_port.reserved(port), pytest.raises(ClusterError, match="is taken"), chaos_port.reserved(port):
+        pass
+    with chaos_port.reserved(port), chaos_port.reserved(0), chaos_port.reserved(0):
+        pass

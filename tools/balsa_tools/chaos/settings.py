@@ -10,6 +10,7 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
         "",
         "test a program that uses etcd: start it on a temporary store, and aim faults at it",
     ),
+    "port": ("N", "", "with --app: the port of the temporary store; 0 takes a free one (default: 2379)"),
     "namespace": ("NAME", "", "namespace of that workload (default: from your kubeconfig)"),
     "minutes": (
         "N",
@@ -30,6 +31,7 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
         "whether the run compacts the store; auto does unless the store contains your own keys",
     ),
 }
+OF_APP = ("port",)  # These settings need `app`.
 REPEATED = {  # key in a file: the flag, what it takes, help
     "faults": (
         "fault",

@@ -13,8 +13,8 @@ access          env, kubeconfig, net, dashboard, store/
 machines        token, join, cloud
 diagnosis       logs, why, export
 earlier states  at, history, revert, open, snapshot, save
-faults, tests   signals (kill, pause, resume) with lose_node, chaos with chaos_results and chaos_application,
-                bench/,
+faults, tests   signals (kill, pause, resume) with lose_node, chaos with chaos_results, chaos_application
+                and chaos_port, bench/,
                 sweep (test-operator), envtest
 others          image/, kind, completion
 """

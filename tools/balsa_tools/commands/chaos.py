@@ -31,7 +31,7 @@ from balsa_tools.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
 from balsa_tools.chaos.plan import Settings
 from balsa_tools.chaos.planned import Entry, Plan
 from balsa_tools.chaos.schedule import Schedule
-from balsa_tools.chaos.settings import REPEATED, SINGLE
+from balsa_tools.chaos.settings import OF_APP, REPEATED, SINGLE
 from balsa_tools.chaos.words import BadPlan
 from balsa_tools.choice import stores
 from balsa_tools.commands import selection
@@ -153,6 +153,8 @@ def _run_chaos(args: Namespace) -> int:
         from balsa_tools.commands import chaos_application  # this imports the clients
 
         return chaos_application.test(args, given)
+    for name in given.single.keys() & OF_APP:
+        raise BadPlan(f"--{name} needs --app")
     if args.observe:
         return _observe(args, given)
     plans.of(given)  # report an invalid plan before the cluster is asked

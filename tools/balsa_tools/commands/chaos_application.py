@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import socket
 import time
 from argparse import ArgumentParser, Namespace
 from dataclasses import replace
@@ -19,12 +18,11 @@ from balsa_tools.chaos.application import run, trials
 from balsa_tools.chaos.outcome import Outcome
 from balsa_tools.chaos.plan import Settings
 from balsa_tools.chaos.words import BadPlan
-from balsa_tools.commands import hints, up
+from balsa_tools.commands import chaos_port, hints, up
 from balsa_tools.commands import run as run_command
 from balsa_tools.commands.chaos_results import Results
 
-ETCD_PORT = 2379
-_TAKEN = ("app", "command", "seed", "tolerate", "recover", "faults")
+_TAKEN = ("app", "command", "seed", "tolerate", "recover", "faults", "port")
 _PATIENCE = "10s"
 
 
@@ -47,10 +45,12 @@ def test(args: Namespace, given: Settings) -> int:
     application = run.Application(
         given.single["app"], command, kinds or trials.KINDS, plan.recover_s, patience_s
     )
+    port = words.number("port", given.single.get("port", str(chaos_port.ETCD_PORT)), 0, 65535)
     outcome = Outcome(plan.seed, time.time(), replay=given.replay(None, hints.program()), is_of_program=True)
     with (
         launch.interrupted_by_signals(),
-        run_command.temporary_cluster(_store_settings(), {}) as (_, variables),
+        chaos_port.reserved(port),
+        run_command.temporary_cluster(_store_settings(port), {}) as (_, variables),
     ):
         cluster = ClusterClient(*spec_file.existing())
         results = Results(args, cluster, plan)
@@ -66,17 +66,9 @@ def test(args: Namespace, given: Settings) -> int:
         return results.finish(outcome, ["", f"{outcome.headline}. {outcome.summary()}"])
 
 
-def _store_settings() -> Namespace:
-    """Choose one member, which suffices for the faults of clients, and etcd's port if that is free."""
+def _store_settings(port: int) -> Namespace:
+    """Choose one member, which suffices for the faults of clients."""
     parser = ArgumentParser()
     up.settings_arguments(parser)
-    port = [f"--port={ETCD_PORT}"] if _is_free(ETCD_PORT) else []
-    return parser.parse_args(["--store-only=on", "--stores=1", "--plain-http=on", *port])
-
-
-def _is_free(port: int) -> bool:
-    try:
-        socket.create_server(("127.0.0.1", port)).close()
-    except OSError:
-        return False
-    return True
+    ports = [] if port == chaos_port.ANY_PORT else [f"--port={port}"]
+    return parser.parse_args(["--store-only=on", "--stores=1", "--plain-http=on", *ports])
