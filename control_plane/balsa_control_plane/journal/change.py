@@ -43,7 +43,7 @@ class Difference(NamedTuple):
     """A changed field.
 
     `before` or `after` is None if it was absent. A list's entries are named by their key, as in
-    `spec.containers[web].image`.
+    `spec.containers[web].image`. For a list whose entries have a new order, both values list those keys.
     """
 
     path: str
@@ -108,15 +108,26 @@ def decode(value: bytes) -> Object:
     return obj
 
 
+def is_equal(one: Any, other: Any) -> bool:
+    """Tell whether two JSON values are the same. Unlike in Python, `true` is not `1`. `1.0` is, as in JSON."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(is_equal(value, other[key]) for key, value in one.items())
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(is_equal, one, other))
+    return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)
+
+
 def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]:
     """Yield the differences between two values in field order, each at the deepest path possible."""
-    if before == after:
+    if is_equal(before, after):
         return
     if isinstance(before, dict) and isinstance(after, dict):
         for key in (*before, *(each for each in after if each not in before)):
             yield from differences(before.get(key), after.get(key), f"{path}.{key}" if path else key)
     elif isinstance(before, list) and isinstance(after, list) and (by := _told_apart_by(before, after)):
         old, new = ({str(each[by]): each for each in entries} for entries in (before, after))
+        if [name for name in old if name in new] != [name for name in new if name in old]:
+            yield Difference(path, list(old), list(new))
         for name in (*old, *(each for each in new if each not in old)):
             yield from differences(old.get(name), new.get(name), f"{path}[{name}]")
     else:

@@ -122,6 +122,13 @@ def test_changes_are_those_after_one_moment_up_to_another(
             [("[1]", {"name": "x", "port": 1}, None)],
         ),
         ([{"name": "x"}], [{"v": 1}], [("", [{"name": "x"}], [{"v": 1}])]),
+        ([{"name": "x"}, {"name": "y"}], [{"name": "y"}, {"name": "x"}], [("", ["x", "y"], ["y", "x"])]),
+        (
+            {"a": {"b": [1]}, "c": 0},
+            {"a": {"b": [True]}, "c": False},
+            [("a.b", [1], [True]), ("c", 0, False)],
+        ),
+        ({"a": 1}, {"a": 1.0}, []),
         (["name"], ["type"], [("", ["name"], ["type"])]),
         ({"a": 1}, [1], [("", {"a": 1}, [1])]),
     ],
