@@ -90,6 +90,37 @@ async def test_everything_by_keys_alone(tmp_path: Path) -> None:
     await show(tmp_path, a_board(), use)
 
 
+TABLES = {
+    "a plain table": """const { Table } = await import("/store/table.js");
+        const table = new Table("T", "", { Id: ({ id }) => id });
+        window.fill = (ids) => table.show({ rows: [...ids].map((id) => ({ id })) });""",
+    "a grid": """const { Grid } = await import("/grid.js");
+        const table = new Grid({ columns: [{ title: "Id", width: "1fr", text: (_, id) => id, key: ({ at }) => at }] });
+        table.node.style.height = "400px";
+        window.fill = (ids) => table.reset(new Map([...ids].map((id, at) => [id, { name: id, at }])));""",
+}
+
+
+async def test_a_row_keeps_its_place_under_the_pointer(tmp_path: Path) -> None:
+    rows = "[...window.shown.querySelectorAll('tbody tr, .grid-row')]"
+    texts = f"{rows}.map((row) => ('gone' in row.dataset ? '-' : '') + row.textContent).join(' ')"
+
+    def use(page: Page) -> None:
+        for script in TABLES.values():
+            place = "window.shown?.remove(); document.body.append(window.shown = table.node); fill('abcd');"
+            style = "Object.assign(table.node.style, { position: 'fixed', inset: '50px', zIndex: 999 });"
+            page.run(f"(async () => {{ {script} {style} {place} }})()")
+            page.until(f"{texts} === 'a b c d'")
+            box = page.run(f"{rows}[1].getBoundingClientRect().toJSON()")
+            page.call("Input.dispatchMouseEvent", type="mouseMoved", x=box["x"] + 9, y=box["y"] + 9)
+            page.until(f"{rows}[1].matches(':hover')")
+            assert page.run(f"fill('edb'), {texts}") == "-a b d e"
+            page.call("Input.dispatchMouseEvent", type="mouseMoved", x=1, y=1)
+            page.until(f"{texts} === 'e d b'")
+
+    await show(tmp_path, a_board(1), use)
+
+
 async def test_markup_in_names_is_text(tmp_path: Path) -> None:
     board = a_board(1)
     board.put("pods", "evil", {**crowd.pod(1, "node-1"), "name": MARKUP, "state": MARKUP, "tone": "bad"})

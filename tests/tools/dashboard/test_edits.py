@@ -64,6 +64,36 @@ async def test_an_edit_of_an_outdated_version_is_a_conflict(api, post):
     assert (await post("edits", asked)).startswith("409 conflict: somebody else has changed spec.replicas")
 
 
+ENV = [{"name": "HOST"}, {"name": "URL"}]
+
+
+@pytest.mark.parametrize(("old", "new"), [(ENV, ENV[::-1]), (1, True)], ids=["order", "true for 1"])
+async def test_a_change_that_python_would_overlook_is_a_conflict(api, post, old, new):
+    api.change(spec={"replicas": 2, "field": old})
+    asked = labelled(api.obj)
+    scaling = await post("edits", SCALE)
+    api.change(spec={"replicas": 2, "field": new})
+    assert (await post("edits", asked)).startswith("409 conflict: somebody else has changed spec.field")
+    assert (await post(f"edits/{scaling['id']}")).startswith("409 nothing was written")
+
+
+async def test_an_edit_writes_only_the_fields_that_the_user_has_changed(api, post):
+    api.change(spec={"ratios": [1, 2]}, status={"mine": 1, "theirs": 1})  # The page shows 1.0 as 1.
+    edited = api.obj | {"spec": {"ratios": [1, 3]}, "status": {"mine": 2, "theirs": 1}}
+    asked = labelled(api.obj) | {"yaml": yaml_text.dump(edited)}
+    api.change(spec={"ratios": [1.0, 2.0], "unset": None}, status={"mine": 1, "theirs": 2})
+    await written(post, asked)
+    assert repr(api.obj["spec"]) == "{'ratios': [1.0, 3], 'unset': None}"
+    assert api.obj["status"] == {"mine": 2, "theirs": 2}
+    api.change(status={"mine": 3})
+    assert (await post("edits", asked)).startswith("409 conflict")
+
+
+async def test_a_paused_deployment_is_not_restarted(api, post):
+    api.change(spec={"paused": True})
+    assert (await post("edits", {**PLACE, "verb": "restart"})).startswith("409 the rollout is paused")
+
+
 async def test_an_edit_keeps_a_newer_status(api, post):
     api.change(status={"phase": "opened"})
     asked = labelled(api.obj)

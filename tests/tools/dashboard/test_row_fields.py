@@ -107,14 +107,16 @@ CASES = {
                 {"addresses": ["a", "b"], "targetRef": {"uid": "u"}, "conditions": {"ready": False}},
                 {"conditions": {"ready": True}},
                 {},
-            ]
+            ],
+            "ports": [{"name": "http"}, {}],
         },
         {
+            "ports": ["http", ""],
             "points": [
                 {"ip": "a", "pod": "u", "ready": False},
                 {"ip": "", "pod": "", "ready": True},
                 {"ip": "", "pod": "", "ready": True},
-            ]
+            ],
         },
     ),
     "a warning": (

@@ -73,6 +73,16 @@ async def test_the_watches_that_lag_most_come_first_and_the_rest_is_counted(tabl
     assert table["total"] == 4
 
 
+async def test_each_row_has_an_id_that_does_not_depend_on_its_place(tables):
+    async def ids(busiest):
+        requests = [Request(time.time(), 0.25, "store-1", busiest, "Put")]
+        return column((await tables([JOBSVC, POD], requests=requests))["clients"], "id")
+
+    assert await ids(POD) == (await ids(JOBSVC))[::-1]
+    twice = (await tables(watches=[watch(JOBSVC, b"/a"), watch(JOBSVC, b"/a")]))["watches"]
+    assert len(set(column(twice, "id"))) == 2
+
+
 async def test_a_lock_shows_its_holder_and_its_waiters_in_turn(tables):
     leases = [lease(1, None, b"/lock/1", 9), lease(2, JOBSVC, b"/lock/2", 7), lease(3, POD, b"/lock/3", 8)]
     (lock,) = (await tables(leases=leases))["locks"]["rows"]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from balsa_control_plane.journal.change import is_equal
 from balsa_launcher.errors import ClusterError
 from balsa_tools.dashboard import rows, undo
 
@@ -16,14 +17,15 @@ def env(*names):
         ({"a": 1}, {"a": 2}, {"a": 2, "b": 3}, {"a": 1, "b": 3}),
         ({"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 2}, {"a": 1}),
         ({}, {"notes": {"a": 1}}, {"notes": {"a": 1, "b": 2}}, {"notes": {"b": 2}}),
+        ({"a": 1}, {"a": True}, {"a": True}, {"a": 1}),
         ({"a": None}, {}, {"b": 1}, {"a": None, "b": 1}),
         ({}, env("A"), env("A", "B"), env("B")),
         (env("A", "B"), env("B"), env("B", "C"), env("A", "B", "C")),
     ],
-    ids=["added", "removed", "in a new mapping", "null", "in a new list", "in its old place"],
+    ids=["added", "removed", "in a new mapping", "true for 1", "null", "in a new list", "in its old place"],
 )
 def test_only_the_fields_of_the_edit_go_back(before, after, present, expected):
-    assert undo.undone({"spec": before}, {"spec": after}, {"spec": present}) == {"spec": expected}
+    assert is_equal(undo.undone({"spec": before}, {"spec": after}, {"spec": present}), {"spec": expected})
 
 
 @pytest.mark.parametrize(
@@ -60,12 +62,26 @@ def controller_revision(number, image, uid="u"):
 
 @pytest.mark.parametrize("revision", [replica_set, controller_revision])
 def test_a_rollback_takes_the_previous_template(revision):
-    workload = {"metadata": {"uid": "u"}, "spec": {"replicas": 3, "template": template("broken")}}
+    workload = {
+        "kind": "Any",
+        "metadata": {"uid": "u"},
+        "spec": {"replicas": 3, "template": template("broken")},
+    }
     others = [revision(11, "broken"), revision(12, "foreign", "other")]
     found = undo.rolled_back(workload, [revision(9, "old"), revision(10, "good"), *others])
     assert found["spec"] == {"replicas": 3, "template": template("good")}
     with pytest.raises(ClusterError, match="no earlier revision"):
         undo.rolled_back(workload, others)
+
+
+def test_a_rollback_of_a_deployment_restores_the_annotations_of_the_revision():
+    cause, number = "kubernetes.io/change-cause", "deployment.kubernetes.io/revision"
+    good = replica_set(1, "good")
+    good["metadata"]["annotations"] |= {cause: "v1", "deployment.kubernetes.io/max-replicas": "4"}
+    metadata = {"uid": "u", "annotations": {cause: "v2", number: "2", "added": "in v2"}}
+    workload = {"kind": "Deployment", "metadata": metadata, "spec": {"template": template("broken")}}
+    found = undo.rolled_back(workload, [good, replica_set(2, "broken")])
+    assert found["metadata"]["annotations"] == {cause: "v1", number: "2"}
 
 
 STALLED = [{"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"}]

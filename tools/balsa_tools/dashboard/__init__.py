@@ -28,7 +28,7 @@ costs nothing before.
     applications.py  all that is wrong, and the URLs
     links.py      tries those URLs
     edits.py      changes to objects, with their differences and their undo
-    undo.py       what an undo and a rollback write; pure
+    undo.py       what an edit, an undo and a rollback write; pure
 
 The API is asked with the credentials of whoever typed the command, so the page shows what kubectl would.
 """

@@ -123,6 +123,7 @@ class Edits:
             case "scale" if type(asked.get("replicas")) is int and 0 <= asked["replicas"] < 2**31:
                 return _merge_patch(seen, {"spec": {"replicas": asked["replicas"]}})
             case "restart":
+                undo.require_unpaused(seen)
                 return _merge_patch(seen, builds.restart_patch())
             case "rollback" if place.resource.group == "apps" and seen["kind"] in _REVISIONS:
                 revisions = await self._client.list(_REVISIONS[seen["kind"]], place.namespace)
@@ -143,7 +144,7 @@ class Edits:
         for _ in range(_MAX_ATTEMPTS):
             wanted = proposal.wanted
             if wanted and proposal.seen and present:
-                wanted = _with_newer_status(wanted, proposal.seen, present)
+                wanted = undo.rebased(proposal.seen, wanted, present)
             try:
                 return present, await self._write_object(proposal.place, present, wanted, dry_run)
             except StatusError as error:
@@ -215,14 +216,7 @@ def _edited(opened_text: str, text: str, present: Object) -> Object:
             f"conflict: somebody else has changed {', '.join(paths[:3]) or 'the object'} since you opened the "
             "editor. Copy your changes, click Discard, and edit the new version."
         )
-    return _with_newer_status(edited, opened, present)
-
-
-def _with_newer_status(wanted: Object, older: Object, newer: Object) -> Object:
-    """Take over a status that the user has not edited. A kind without a status subresource would lose it."""
-    if "status" not in newer or wanted.get("status") != older.get("status"):
-        return wanted
-    return wanted | {"status": newer["status"]}
+    return undo.rebased(opened, edited, present)
 
 
 def _merge_patch(obj: Object, patch: Object) -> Object:

@@ -182,8 +182,10 @@ def _service_row(obj: Object) -> Row:
 
 
 def _endpoint_slice_row(obj: Object) -> Row:
+    """Describe an EndpointSlice. It lacks each port of its Service whose named targetPort its pods do not have."""
     return {
         "service": meta.labels(obj).get("kubernetes.io/service-name", ""),
+        "ports": [port.get("name") or "" for port in obj.get("ports") or ()],
         "points": [
             {
                 "ip": (each.get("addresses") or [""])[0],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -44,11 +45,19 @@ def _is_of_user(kubernetes_prefix: str, lease: LeaseState) -> bool:
 
 
 def _table[T](items: Sequence[T], row: Callable[[T], Row]) -> Row:
-    return {"rows": [row(each) for each in items[:MAX_ROWS]], "total": len(items)}
+    """Return a table whose rows have unique IDs, by which the page recognizes them in a new order."""
+    rows = [row(item) for item in items[:MAX_ROWS]]
+    counts = Counter[str]()
+    for made in rows:
+        counts[made["id"]] += 1
+        if (count := counts[made["id"]]) > 1:  # A client may watch the same keys twice.
+            made["id"] += f" {count}"
+    return {"rows": rows, "total": len(items)}
 
 
 def _client(found: activity.Activity) -> Row:
     return {
+        "id": str(found.client.identity),
         "client": text.client(found.client),
         "target": _target(found.client),
         "user": text.printable(found.client.user),
@@ -70,6 +79,7 @@ def _target(client: Client) -> str:
 
 def _watch(watch: WatchState) -> Row:
     return {
+        "id": str((watch.client.identity, watch.member, watch.key, watch.range_end)),
         "client": text.client(watch.client),
         "member": text.printable(watch.member),
         "keys": text.key_range(watch.key, watch.range_end),
@@ -82,6 +92,7 @@ def _watch(watch: WatchState) -> Row:
 
 def _lock(lock: LockState) -> Row:
     return {
+        "id": lock.name.hex(),
         "name": text.key_range(lock.name),
         "holder": _owner(lock.holder),
         "remaining": lock.holder.remaining_s,

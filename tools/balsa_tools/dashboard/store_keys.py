@@ -58,12 +58,14 @@ class Keys:
 
 
 async def history(store: StoreClient, key: bytes, limit: int) -> Row:
-    """Return the last changes of a key with their writers, the latest first. Raises StoreError."""
+    """Return the last changes of a key with their writers, the latest first, and why members have not given their
+    record. Raises StoreError."""
     found = await key_history.read(store, key, limit=limit + 1)
     return {
         "key": request_text.key_range(key),
         "changes": [_change(each) for each in reversed(found.changes[-limit:])],
         "hasEarlier": len(found.changes) > limit,
+        "failures": found.failures,
     }
 
 

@@ -69,10 +69,16 @@ class StoreView:
                 raise ClusterError("this key belongs to Kubernetes; the Resources view shows its objects")
             return await store_keys.history(store, key, limit)
 
-        return self._ask(read)
+        return self._with_member_names(self._ask(read))
 
     def _clients(self, _: Asked) -> Row:
-        return self._ask(store_activity.read)
+        return self._with_member_names(self._ask(store_activity.read))
+
+    def _with_member_names(self, answer: Row) -> Row:
+        """Replace the URLs of the members in an answer's `failures` by their names."""
+        _, spec = spec_file.existing(self._home)
+        names = {url: name for name, url in spec.store_members().items()}
+        return answer | {"failures": {names.get(url, url): why for url, why in answer["failures"].items()}}
 
     def _ask(self, work: Callable[[StoreClient, str], Awaitable[Row]]) -> Row:
         """Run `work` with a client of the store, and with the prefix of Kubernetes' keys."""

@@ -1,4 +1,5 @@
-"""Computes the objects that take a change back: the undo of one edit, and the rollback of a workload. Pure."""
+"""Computes the objects that the dashboard writes: an edit on top of the present object, the undo of one edit, and
+the rollback of a workload. Pure."""
 
 from __future__ import annotations
 
@@ -7,11 +8,37 @@ from typing import Any
 
 from balsa_control_plane.api import meta
 from balsa_control_plane.api.meta import Object
+from balsa_control_plane.controllers.deployment.revision import NOT_COPIED, REVISION
+from balsa_control_plane.journal.change import is_equal
 from balsa_launcher.errors import ClusterError
 
 _ABSENT: Any = object()
-_OF_THE_SERVER = ("status", "metadata.resourceVersion", "metadata.generation", "metadata.managedFields")
-_REVISION = "deployment.kubernetes.io/revision"
+_OF_EVERY_WRITE = ("metadata.resourceVersion", "metadata.generation", "metadata.managedFields")
+_OF_THE_SERVER = ("status", *_OF_EVERY_WRITE)
+
+
+def rebased(opened: Object, edited: Object, present: Object) -> Object:
+    """Return `present` with the changes that a user has made to `opened`. Every other field keeps its present
+    value. Raises ClusterError if somebody else has changed one of the user's fields."""
+    result: Object = _rebased(opened, edited, present, "")
+    return result
+
+
+def _rebased(opened: Any, edited: Any, present: Any, path: str) -> Any:
+    if is_equal(opened, edited) or is_equal(edited, present) or path in _OF_EVERY_WRITE:
+        return present
+    versions = (opened, edited, present)
+    if all(isinstance(version, dict) for version in versions):
+        fields = {
+            name: _rebased(*(it.get(name, _ABSENT) for it in versions), f"{path}.{name}" if path else name)
+            for name in present | opened | edited
+        }
+        return {name: value for name, value in fields.items() if value is not _ABSENT}
+    if not is_equal(opened, present):
+        raise ClusterError(f"conflict: somebody else has changed {path} too, so nothing was written")
+    if isinstance(opened, list) and isinstance(edited, list) and len(opened) == len(edited):
+        return [_rebased(*entries, path) for entries in zip(*versions, strict=True)]
+    return edited
 
 
 def undone(before: Object, after: Object, present: Object) -> Object:
@@ -22,9 +49,9 @@ def undone(before: Object, after: Object, present: Object) -> Object:
 
 
 def _undone(before: Any, after: Any, present: Any, path: str) -> Any:
-    if before in (after, present) or path in _OF_THE_SERVER:
+    if is_equal(before, after) or is_equal(before, present) or path in _OF_THE_SERVER:
         return present
-    if present == after and path not in ("", "metadata"):
+    if is_equal(present, after) and path not in ("", "metadata"):
         return before
     versions = (before, after, present)
     if all(isinstance(each, dict) or each is _ABSENT for each in versions) and present is not _ABSENT:
@@ -65,20 +92,33 @@ def _keeps_order(before: Object, after: Object) -> bool:
 
 
 def rolled_back(workload: Object, revisions: Sequence[Object]) -> Object:
-    """Return a workload with its previous pod template, as `kubectl rollout undo` does. `revisions` are the
-    ReplicaSets or ControllerRevisions of its namespace. Raises ClusterError."""
-    if workload["spec"].get("paused"):
-        raise ClusterError("the rollout is paused; resume it first with `kubectl rollout resume`")
+    """Return a workload as `kubectl rollout undo` leaves it: with the pod template of its second newest revision, and
+    for a Deployment also with that revision's annotations. `revisions` are the ReplicaSets or ControllerRevisions of
+    its namespace. Raises ClusterError."""
+    require_unpaused(workload)
     own = [each for each in revisions if (meta.controller_of(each) or {}).get("uid") == meta.uid_of(workload)]
-    templates = map(_template, sorted(own, key=_number, reverse=True))
-    previous = next((each for each in templates if each != workload["spec"].get("template")), None)
-    if previous is None:
+    if len(own) < 2:
         raise ClusterError("there is no earlier revision to roll back to")
-    return workload | {"spec": workload["spec"] | {"template": previous}}
+    previous = sorted(own, key=_number)[-2]
+    template = _template(previous)
+    if is_equal(template, workload["spec"].get("template")):
+        return workload
+    result = workload | {"spec": workload["spec"] | {"template": template}}
+    if workload["kind"] != "Deployment":
+        return result
+    kept = {name: value for name, value in meta.annotations(workload).items() if name in NOT_COPIED}
+    restored = {name: value for name, value in meta.annotations(previous).items() if name not in NOT_COPIED}
+    return result | {"metadata": workload["metadata"] | {"annotations": kept | restored}}
+
+
+def require_unpaused(workload: Object) -> None:
+    """Raise ClusterError for a paused Deployment, in which a new pod template would replace no pods."""
+    if meta.nested(workload, "spec", "paused"):
+        raise ClusterError("the rollout is paused; resume it first with `kubectl rollout resume`")
 
 
 def _number(revision: Object) -> int:
-    text = str(revision.get("revision") or meta.annotations(revision).get(_REVISION, ""))
+    text = str(revision.get("revision") or meta.annotations(revision).get(REVISION, ""))
     return int(text) if text.isdecimal() else 0
 
 

@@ -57,6 +57,13 @@ test("a service without endpoints looks wrong, unless it needs none", () => {
   assert.deepEqual([tone({ ns: "kube-system", name: "kube-dns" }), tone({ type: "ExternalName" })], ["ok", "done"]);
 });
 
+test("a pod that lacks a named target port is no endpoint of that port", () => {
+  const service = { ports: [{ name: "http", port: 80 }, { name: "metrics", port: 9090 }] };
+  const text = (...ports) => health(service, [{ ready: true, ports }]).text;
+  assert.deepEqual([text(), text("http"), text("http", "metrics")], ["no endpoints", "none for port 9090", "1 of 1 ready"]);
+  assert.equal(health({ ports: [] }, [{ ready: true, ports: [] }]).text, "1 of 1 ready"); // a headless service
+});
+
 test("a line of a log has its time, its level and its colours", () => {
   const line = parseLine("2026-01-01T00:00:01.250123456Z \x1b[1;31mERROR\x1b[0m \x1b[38;5;31mno\x1b[2K route\r");
   assert.deepEqual([line.at, line.tone, line.text], [Date.UTC(2026, 0, 1, 0, 0, 1, 250), "bad", "ERROR no route"]);

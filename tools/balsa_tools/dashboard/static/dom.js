@@ -1,5 +1,7 @@
 // Elements. Whatever comes from the cluster is set as text, so markup in it stays text.
 
+import { heldOrder } from "./sorted.js";
+
 /** `element("button.small", { onclick, "aria-label": "…" }, "text", child, …)`. Children that are null are left out. */
 export function element(what, attributes = {}, ...children) {
   const [tag, ...classes] = what.split(".");
@@ -55,21 +57,32 @@ export function setText(node, text) {
   if (node.textContent !== wanted) node.textContent = wanted;
 }
 
+let isPointing = false; // The pointer may rest on a table while the user types a filter.
+addEventListener("pointermove", ({ pointerType }) => (isPointing = pointerType !== "touch"), { capture: true });
+addEventListener("keydown", () => (isPointing = false), { capture: true });
+
+/** The child of a table's body at which the user points, or null. */
+export const pointedRow = (body) => (isPointing ? body.querySelector(":scope > :hover") : null);
+
 /** Bring the children of `parent` in line with `items` and keep those that stay, with their focus.
- * `make(item)` creates one, `update(node, item)` fills it. */
+ * `make(item)` creates one, `update(node, item)` fills it. The rows of a table do not move under the pointer. */
 export function keyed(parent, items, keyOf, make, update) {
   const known = (parent.keyedNodes ??= new Map());
   const wanted = new Map([...items].map((item) => [keyOf(item), item]));
+  const pointed = parent instanceof HTMLTableSectionElement ? pointedRow(parent) : null;
+  const order = new Set(pointed ? heldOrder([...parent.children].map((node) => node.key), [...wanted.keys()], pointed.key) : wanted.keys());
+  parent.onpointerleave = pointed && (() => keyed(parent, wanted.values(), keyOf, make, update));
   for (const [key, node] of known) { // first, so that those which stay need not move
-    if (wanted.has(key)) continue;
+    if (order.has(key)) continue;
     node.remove();
     known.delete(key);
   }
   let place = parent.firstChild;
-  for (const [key, item] of wanted) {
+  for (const key of order) {
     let node = known.get(key);
-    if (!node) known.set(key, (node = make(item)));
-    update(node, item);
+    if (!node) known.set(key, (node = Object.assign(make(wanted.get(key)), { key })));
+    if (wanted.has(key)) update(node, wanted.get(key));
+    node.toggleAttribute("data-gone", !wanted.has(key));
     if (node === place) place = place.nextSibling;
     else parent.insertBefore(node, place);
   }

@@ -2,19 +2,25 @@
 
 import { number } from "./format.js";
 
-/** Returns a Map of namespace/name → the service's endpoints. */
+/** Returns a Map of namespace/name → the service's endpoints, each with the names of the `ports` that it serves. */
 export function pointsByService(world) {
   const found = new Map();
   for (const slice of world.rows("endpointslices").values()) {
     const key = `${slice.ns}/${slice.service}`;
-    found.set(key, (found.get(key) ?? []).concat(slice.points));
+    found.set(key, (found.get(key) ?? []).concat(slice.points.map((point) => ({ ...point, ports: slice.ports }))));
   }
   return found;
 }
 
+/** The endpoints that get a service's traffic. A pod that has none of the named target ports gets none. */
+export const serving = (service, points) => (service.ports?.length ? points.filter((point) => point.ports.length) : points);
+
 /** Returns { tone, text }. */
-export function health(service, points = []) {
+export function health(service, selected = []) {
+  const points = serving(service, selected);
   const ready = points.filter((point) => point.ready).length;
+  const unserved = service.ports?.find(({ name }) => !points.some((point) => point.ports.includes(name)));
+  if (points.length && unserved) return { tone: "bad", text: `none for port ${unserved.port}` };
   if (points.length) {
     return { tone: ready === points.length ? "ok" : ready ? "busy" : "bad", text: `${number(ready)} of ${number(points.length)} ready` };
   }

@@ -2,8 +2,8 @@
 // leaves gives it to another. Made for keys and screen readers too: one stop for Tab, arrows within, every row says which of
 // how many it is.
 
-import { element, setText } from "./dom.js";
-import { Sorted } from "./sorted.js";
+import { element, pointedRow, setText } from "./dom.js";
+import { heldOrder, Sorted } from "./sorted.js";
 
 const ROW_HEIGHT = 32;
 const SPARE = 4;
@@ -40,6 +40,7 @@ export class Grid {
     this.resize(columns);
     this.node.addEventListener("scroll", () => this.draw(), { passive: true });
     this.node.addEventListener("click", (event) => this.#click(event));
+    this.body.addEventListener("pointerleave", () => this.draw());
     new ResizeObserver(() => this.draw()).observe(this.node);
   }
 
@@ -77,12 +78,12 @@ export class Grid {
     const { items } = this.sorted;
     if (this.counted !== items.length) {
       this.counted = items.length;
-      this.body.style.height = `${items.length * this.rowHeight}px`;
       this.node.setAttribute("aria-rowcount", items.length + 1);
       this.empty.hidden = items.length > 0;
     }
     const first = Math.max(0, Math.floor(this.node.scrollTop / this.rowHeight) - SPARE / 2);
-    const seen = items.slice(first, first + Math.ceil(this.node.clientHeight / this.rowHeight) + SPARE);
+    const seen = this.#inSight(first, Math.ceil(this.node.clientHeight / this.rowHeight) + SPARE);
+    this.body.style.height = `${Math.max(items.length, seen.length && first + seen.length) * this.rowHeight}px`;
     this.#dismiss(new Set(seen.map((item) => item.id)));
     let place = this.body.firstChild;
     seen.forEach((item, at) => {
@@ -92,6 +93,20 @@ export class Grid {
       else this.body.insertBefore(row, place);
     });
     this.#tellActive();
+  }
+
+  /** The items of the rows from `first` on. They keep their places while the user points at one and does not scroll. */
+  #inSight(first, count) {
+    const sorted = this.sorted.items.slice(first, first + count);
+    const pointed = this.body.firstChild?.index === first ? pointedRow(this.body) : null;
+    if (!pointed) return sorted;
+    const wanted = new Map(sorted.map((item) => [item.id, item]));
+    const held = (id) => {
+      const row = this.rows.get(id);
+      return row && this.matches(row) ? { id, row } : { ...this.shown.get(id).item, isGone: true };
+    };
+    const shown = [...this.body.children].map((row) => row.item.id);
+    return heldOrder(shown, [...wanted.keys()], pointed.item.id).slice(0, count).map((id) => wanted.get(id) ?? held(id));
   }
 
   #dismiss(staying) {
@@ -161,6 +176,7 @@ export class Grid {
 
   #fill(row, item, index) {
     row.item = item;
+    row.toggleAttribute("data-gone", Boolean(item.isGone));
     if (row.index !== index) {
       row.index = index;
       row.style.transform = `translateY(${index * this.rowHeight}px)`;
@@ -168,6 +184,7 @@ export class Grid {
     }
     const isActive = String(item.id === this.active);
     if (row.ariaSelected !== isActive) row.setAttribute("aria-selected", isActive);
+    if (item.isGone) return;
     this.columns.forEach((column, at) => {
       const cell = row.children[at];
       const text = column.text(item.row, item.id) ?? "";
@@ -186,7 +203,7 @@ export class Grid {
 
   #click(event) {
     const row = event.target.closest(".grid-row");
-    if (!row?.item || event.target.closest("a") || String(getSelection())) return; // a link, or text is being copied
+    if (!row?.item || row.item.isGone || event.target.closest("a") || String(getSelection())) return; // a link, or text is being copied
     this.select(row.item.id);
     this.open(row.item.id, row.item.row);
   }

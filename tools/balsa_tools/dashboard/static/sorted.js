@@ -1,5 +1,15 @@
 // Rows in order, where a changed row costs a search and not a new sorting. Pure.
 
+/** The order of a table's rows while the pointer is on the row `pointed`, so that a click hits what the user aimed at.
+ * The `shown` rows keep their order, and new ones follow. A row that is no longer `wanted` stays if the pointed row
+ * would move without it. All three are IDs. */
+export function heldOrder(shown, wanted, pointed) {
+  const last = shown.indexOf(pointed);
+  if (last < 0) return wanted;
+  const staying = new Set(wanted);
+  return [...new Set([...shown.filter((id, at) => at <= last || staying.has(id)), ...wanted])];
+}
+
 export class Sorted {
   /** `keyOf(row)`: a number or a text. Rows with the same key stand by namespace and name. */
   constructor(keyOf, descending = false) {

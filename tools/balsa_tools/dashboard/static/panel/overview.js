@@ -3,7 +3,7 @@
 import { causeItem, finding } from "../causes.js";
 import { askJson } from "../connection.js";
 import { dot, element, nextStep, pill } from "../dom.js";
-import { health, pointsByService } from "../endpoints.js";
+import { health, pointsByService, serving } from "../endpoints.js";
 import { ownerTree, SINGULAR } from "../objects.js";
 import { readObject } from "../reading.js";
 import { ports } from "../views/services.js";
@@ -101,7 +101,7 @@ export class Overview {
   // Services
 
   #points() {
-    return pointsByService(this.world).get(`${this.row.ns}/${this.row.name}`) ?? [];
+    return serving(this.row, pointsByService(this.world).get(`${this.row.ns}/${this.row.name}`) ?? []);
   }
 
   #showPods() {

@@ -39,7 +39,7 @@ export class Faults {
     if (found.error) return;
     this.kinds = found.kinds;
     this.#drawButtons();
-    this.table.show({ rows: found.active }, ({ id }) => id);
+    this.table.show({ rows: found.active });
   }
 
   /** A fault of whole connections cannot be limited to a key prefix. */

@@ -59,7 +59,7 @@ export class Keys {
     this.next = page.next;
     this.forward.disabled = !page.next;
     setText(this.place, page.next || this.starts.length > 1 ? `page ${this.starts.length}` : "");
-    this.table.show({ rows: page.keys }, ({ id }) => id);
+    this.table.show({ rows: page.keys });
   }
 }
 
@@ -101,16 +101,23 @@ class History {
     if (found.error) return setText(this.note, found.error.message);
     const isCut = found.hasEarlier && limit >= MAX_CHANGES;
     setText(this.title, `History of ${found.key}`);
-    setText(this.note, !found.changes.length ? "No change of this key is known." : isCut ? `These are the last ${limit} changes.` : "");
+    const extent = !found.changes.length ? "No change of this key is known." : isCut ? `These are the last ${limit} changes.` : "";
+    const silent = Object.keys(found.failures);
+    setText(this.note, [extent, ...missingClients(found.failures)].join(" ").trim());
     this.earlier.hidden = !found.hasEarlier || isCut;
-    const picture = JSON.stringify(found.changes);
-    if (picture !== this.picture) this.list.replaceChildren(...found.changes.map(changeItem));
+    const picture = JSON.stringify([found.changes, silent]);
+    if (picture !== this.picture) this.list.replaceChildren(...found.changes.map((change) => changeItem(change, silent)));
     this.picture = picture;
   }
 }
 
-function changeItem({ revision, isDelete, value, lease, request }) {
-  const writer = request ? [`${when(request.at)} `, element("b", {}, request.client), ` at ${request.member}, ${request.method}`] : ["The writer is not recorded."];
+/** A sentence for each member that has not given its record. `failures`: its name → the reason. */
+export const missingClients = (failures) => Object.entries(failures).map(([member, reason]) => `The clients of ${member} are missing: ${reason}.`);
+
+/** `silent`: the members that have not given their record. */
+function changeItem({ revision, isDelete, value, lease, request }, silent) {
+  const unknown = silent.length ? `The writer is unknown, because there is no answer from ${silent.join(" and ")}.` : "The writer is not recorded.";
+  const writer = request ? [`${when(request.at)} `, element("b", {}, request.client), ` at ${request.member}, ${request.method}`] : [unknown];
   const content = value === null ? element("p.muted", {}, "The value was compacted.") : element("pre", {}, value);
   return element("li", {},
     element("div", {}, pill(isDelete ? "bad" : "done", `${isDelete ? "deleted at " : ""}revision ${revision}`), " ", writer),

@@ -14,12 +14,12 @@ export class Table {
     this.node = element("section.card", {}, element("header", {}, element("h2", {}, title), tools), element("div.scroll", {}, this.table), this.note);
   }
 
-  /** `keyOf(row, place)` identifies a row. */
-  show({ rows, total = rows.length }, keyOf = (_, place) => place) {
+  /** Each row has an `id`. */
+  show({ rows, total = rows.length }) {
     this.table.hidden = !rows.length;
     setText(this.note, !rows.length ? this.nothing : total > rows.length ? `These are the first ${rows.length} of ${number(total)}.` : "");
-    keyed(this.body, rows.entries(), ([place, row]) => keyOf(row, place), () => element("tr", {}, this.cells.map(() => element("td"))),
-      (line, [, row]) => this.cells.forEach((cell, at) => fill(line.cells[at], cell(row))));
+    keyed(this.body, rows, ({ id }) => id, () => element("tr", {}, this.cells.map(() => element("td"))),
+      (line, row) => this.cells.forEach((cell, at) => fill(line.cells[at], cell(row))));
   }
 }
 

@@ -4,7 +4,7 @@ import { post } from "../connection.js";
 import { element, pill, setText } from "../dom.js";
 import { compact, duration, milliseconds, number } from "../format.js";
 import { Faults } from "../store/faults.js";
-import { Keys } from "../store/keys.js";
+import { Keys, missingClients } from "../store/keys.js";
 import { Table } from "../store/table.js";
 
 const REFRESH_MS = 900;
@@ -74,7 +74,7 @@ export class StoreView {
     const found = await post("store/clients").catch((error) => ({ error }));
     for (const table of Object.values(this.tables)) table.node.hidden = Boolean(found.error);
     if (found.error) return setText(this.problem, found.error.message);
-    const missing = Object.entries(found.failures).map(([url, reason]) => `The clients of ${url} are missing: ${reason}.`);
+    const missing = missingClients(found.failures);
     setText(this.problem, [...missing, ...(found.isTruncated ? ["A member has more clients, watches or leases than it lists."] : [])].join(" "));
     for (const [name, table] of Object.entries(this.tables)) table.show(found[name]);
   }
