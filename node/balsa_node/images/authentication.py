@@ -7,7 +7,8 @@ asked for them, and a password goes only to the host that it is for, or to the t
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, nullcontext
 from http import HTTPStatus
 from urllib.parse import urlencode, urlsplit
 
@@ -17,11 +18,20 @@ from balsa_node.images import answers, challenges, documents, go_json
 from balsa_node.images.credentials import Credentials
 from balsa_node.images.errors import Denied, PullFailed, Unreachable
 from balsa_node.images.hosts import Endpoint
+from balsa_node.images.refusals import Refusals, Standing
 from balsa_node.images.web import Web, authority, broken_off, is_downgrade, is_same_server
 
 MAX_ANSWER_BYTES = 1 << 20
 DENIED = "pull access denied, repository does not exist or may require authorization"
 _REPOSITORY = re.compile(r"/v2/(.+)/(?:manifests|blobs)/[^/]+")
+# What a token server's answer says about the login. Some answer 403 for a repository that does not exist.
+_STANDINGS: dict[int, Standing] = {
+    HTTPStatus.OK: Standing.GOOD,
+    HTTPStatus.BAD_REQUEST: Standing.REFUSED,
+    HTTPStatus.UNAUTHORIZED: Standing.REFUSED,
+    HTTPStatus.FORBIDDEN: Standing.DOUBTED,
+    HTTPStatus.TOO_MANY_REQUESTS: Standing.DOUBTED,
+}
 Keyring = Callable[[str], Awaitable[Credentials | None]]  # by repository: `host/path`
 
 
@@ -31,15 +41,22 @@ async def no_keyring(_repository: str) -> Credentials | None:
 
 class Authenticator:
     """Authorizes the requests for one repository at one endpoint, and at the servers that it redirects to.
-    `credentials` are the endpoint's own; `keyring` has those of other hosts."""
+    `credentials` are the endpoint's own; `keyring` has those of other hosts. A login that `refusals` has as
+    refused is not sent."""
 
     def __init__(
-        self, web: Web, endpoint: Endpoint, credentials: Credentials | None, keyring: Keyring = no_keyring
+        self,
+        web: Web,
+        endpoint: Endpoint,
+        credentials: Credentials | None,
+        keyring: Keyring = no_keyring,
+        refusals: Refusals | None = None,
     ) -> None:
         self._web = web
         self._endpoint = endpoint
         self._credentials = credentials
         self._keyring = keyring
+        self._refusals = refusals
         self._authorizations: dict[str, str] = {}  # by origin
 
     @property
@@ -54,6 +71,24 @@ class Authenticator:
         if authorization := self._authorizations.get(origin(url)):
             found["Authorization"] = authorization
         return found
+
+    @asynccontextmanager
+    async def turn(self, url: str) -> AsyncIterator[None]:
+        """Wait until no other pull is trying a login at the server of this URL, and keep them waiting."""
+        known = await self._credentials_for(url)
+        async with self._refusals.turn(authority(url), known) if self._refusals and known else nullcontext():
+            yield
+
+    async def note_refusal(self, url: str) -> None:
+        """Note that this server has answered 401 to a new `Authorization`. A token only lacks rights, but a
+        password is wrong."""
+        known = await self._credentials_for(url)
+        if known is not None and self._authorizations.get(origin(url)) == known.basic:
+            self._record(url, known, Standing.REFUSED)
+
+    def _record(self, url: str, login: Credentials | None, standing: Standing | None) -> None:
+        if self._refusals and login and standing:
+            self._refusals.record(authority(url), login, standing)
 
     async def answer(self, challenge: str, is_repeated: bool, url: str = "") -> None:
         """Obtain the `Authorization` that a registry's 401 from `url` asks for, a bearer token if one is
@@ -70,7 +105,7 @@ class Authenticator:
         known = await self._credentials_for(url)
         bearers = [each for each in offered if each.scheme == "bearer" and each.parameters.get("realm")]
         if bearers:
-            token = await self._token(bearers[0].parameters, self._path(url), known)
+            token = await self._token(bearers[0].parameters, url, known)
             self._authorizations[origin(url)] = f"Bearer {token}"
         elif known is not None and any(each.scheme == "basic" for each in offered):
             self._authorizations[origin(url)] = known.basic
@@ -78,6 +113,12 @@ class Authenticator:
             raise Denied(f"{DENIED}: authorization failed: no basic auth credentials{where}")
 
     async def _credentials_for(self, url: str) -> Credentials | None:
+        known = await self._login_for(url)
+        if known and self._refusals and self._refusals.standing(authority(url), known) is Standing.REFUSED:
+            return None
+        return known
+
+    async def _login_for(self, url: str) -> Credentials | None:
         if is_downgrade(self._endpoint.url, url):
             return None
         if self._credentials is not None and is_same_server(self._endpoint.url, url):
@@ -90,27 +131,37 @@ class Authenticator:
         is_own = is_same_server(self._endpoint.url, url)
         return self._endpoint.path if is_own or found is None else found[1]
 
-    async def _token(self, parameters: dict[str, str], path: str, known: Credentials | None) -> str:
-        """Fetch a bearer token for the repository `path` from a registry's token server: by GET, or by an
+    async def _token(self, parameters: dict[str, str], challenger: str, known: Credentials | None) -> str:
+        """Fetch a bearer token for the URL `challenger` from a registry's token server: by GET, or by an
         OAuth POST if the credentials have an identity token."""
-        query = {"scope": parameters.get("scope") or f"repository:{path}:pull"}
+        query = {"scope": parameters.get("scope") or f"repository:{self._path(challenger)}:pull"}
         query |= {"service": parameters["service"]} if "service" in parameters else {}
         url = parameters["realm"]
+
+        def note(status: int) -> None:
+            self._record(challenger, known, _STANDINGS.get(status))
+
         if known is not None and known.identity_token:
             form = {**query, "grant_type": "refresh_token", "client_id": "balsa"}
             form["refresh_token"] = known.identity_token
-            return await self._fetch("POST", url, {}, form)
+            return await self._fetch("POST", url, {}, form, note)
         url += ("&" if "?" in url else "?") + urlencode(query)
-        return await self._fetch("GET", url, {"Authorization": known.basic} if known else {}, None)
+        return await self._fetch("GET", url, {"Authorization": known.basic} if known else {}, None, note)
 
     async def _fetch(
-        self, method: str, url: str, headers: dict[str, str], form: dict[str, str] | None
+        self,
+        method: str,
+        url: str,
+        headers: dict[str, str],
+        form: dict[str, str] | None,
+        note: Callable[[int], None],
     ) -> str:
         kind = "oauth" if headers or form else "anonymous"
         what = f"failed to authorize: failed to fetch {kind} token"
         try:
             sending = answers.with_retries(lambda: self._web.send(self._endpoint, method, url, headers, form))
             async with await sending as answer:
+                note(answer.status)
                 if answer.status != HTTPStatus.OK:
                     raise kind_of(answer.status)(f"{what}: {await answers.refusal(answer, method)}")
                 data = await answers.read(answer, MAX_ANSWER_BYTES)

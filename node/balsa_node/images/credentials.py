@@ -102,6 +102,15 @@ def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.envi
     return found
 
 
+def version_of_files(environment: Mapping[str, str] = os.environ) -> str:
+    """Return a word that changes whenever one of the user's registry credential files is written."""
+    times_ns = [0]
+    for file in _auth_files(environment):
+        with suppress(OSError):
+            times_ns.append(file.stat().st_mtime_ns)
+    return str(sum(times_ns))
+
+
 def troubles(documents: Iterable[Document]) -> list[str]:
     """Say which credential helpers could not be asked for these documents of `of_user`, and why."""
     return [str(each[_TROUBLE]) for each in documents if _TROUBLE in each]

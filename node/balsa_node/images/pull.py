@@ -14,10 +14,11 @@ from balsa_node.images.errors import Damaged, Denied, PullFailed
 from balsa_node.images.interface import UnpackedImage
 from balsa_node.images.manifest import Descriptor, Manifest
 from balsa_node.images.reference import HOST_IMAGE, is_host, repository, split
+from balsa_node.images.refusals import Refusals, Standing
 from balsa_node.images.registry import Registry
 from balsa_node.images.store import Store
 from balsa_node.images.unpacker import Part, Unpacker
-from balsa_node.images.web import PROGRESS_TIMEOUT_S, Web
+from balsa_node.images.web import PROGRESS_TIMEOUT_S, Web, authority
 
 MAX_DOWNLOADS = 3  # the most concurrent layer downloads of one image, as in containerd
 # Called with the layer, its state, the bytes so far and the total.
@@ -86,37 +87,62 @@ class Puller:
 
     async def _pull_with_each(self, reference: str, logins: _Logins, report: Report) -> UnpackedImage:
         """Try each of the matching credentials. If only the user's own match and are refused, try without: a
-        registry refuses an expired login for public images too. A pod's wrong Secret fails, as in Kubernetes."""
+        registry refuses an expired login for public images too. If it has refused them before, try that first.
+        A pod's wrong Secret fails, as in Kubernetes."""
         domain, path, tag = split(reference)
         info = None if self._web.is_offline else await asyncio.to_thread(engines.info, engines.of_machine())
         endpoints = hosts.endpoints(domain, path, info=info)
         known = await logins.matching(repository(reference))
         of_pod = set(credentials_.lookup(logins.secrets, repository(reference)))
-        tries: Sequence[Credentials | None] = known or [None]
-        failures = []
-        for each in tries:
-            registry = Registry(self._web, endpoints, each, reference, logins.best)
+        refusals = Refusals(self._store.refusals, set(credentials_.fingerprints_in(logins.secrets)))
+
+        def standings() -> set[Standing]:
+            return {refusals.standing(authority(endpoints[-1].url), login) for login in known}
+
+        async def pull_with(login: Credentials | None) -> UnpackedImage:
+            registry = Registry(self._web, endpoints, login, reference, logins.best, refusals)
             # The set is filled during the pull, when a mirror or the target of a redirect asks for a login.
-            fingerprints = (
-                each.fingerprints if each is not None and each in of_pod else logins.shown_elsewhere
+            is_of_pod = login is not None and login in of_pod
+            fingerprints = login.fingerprints if login and is_of_pod else logins.shown_elsewhere
+            return await self._pull(registry, reference, tag, report, fingerprints)
+
+        async def pull_anonymously() -> UnpackedImage:
+            return await self._pull(
+                Registry(self._web, endpoints, None, reference), reference, tag, report, ("",)
+            )
+
+        without_login: PullFailed | None = None
+        if standings() == {Standing.DOUBTED}:
+            try:
+                return await pull_anonymously()
+            except PullFailed as error:
+                without_login = error
+        failures = []
+        for login in known or [None]:
+            is_refused = (
+                login is not None
+                and refusals.standing(authority(endpoints[-1].url), login) is Standing.REFUSED
             )
             try:
-                return await self._pull(registry, reference, tag, report, fingerprints)
+                return await pull_with(login)  # A refused login is not sent, but those of mirrors are.
             except PullFailed as error:
                 failures.append(error)
-        if of_pod or not isinstance(failures[0], Denied):
+                without_login = error if is_refused else without_login
+        is_locked_out = Standing.DOUBTED in standings()
+        if of_pod or not (isinstance(failures[0], Denied) or is_locked_out):
             raise failures[0]
         remarks = logins.troubles(domain)
         if known:
-            anonymous = Registry(self._web, endpoints, None, reference)
-            try:
-                return await self._pull(anonymous, reference, tag, report, ("",))
-            except PullFailed as error:
-                remarks.append(
-                    f"this machine's login for {domain} was refused and may have expired (`docker login {domain}` "
-                    f"renews it), and a pull without it failed too: {error}"
-                )
-        raise Denied("; ".join([str(failures[0]), *remarks]))
+            if without_login is None:
+                try:
+                    return await pull_anonymously()
+                except PullFailed as error:
+                    without_login = error
+            remarks.append(
+                f"this machine's login for {domain} was refused and may have expired (`docker login {domain}` "
+                f"renews it), and a pull without it failed too: {without_login}"
+            )
+        raise type(failures[0])("; ".join([str(failures[0]), *remarks]))
 
     async def _pull(
         self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Collection[str]

@@ -23,6 +23,7 @@ from balsa_node.images.errors import Damaged, NotFound, PullFailed, Unreachable
 from balsa_node.images.hosts import DOCKERS_SERVER, Endpoint
 from balsa_node.images.manifest import ACCEPT, Descriptor, is_digest
 from balsa_node.images.reference import DOCKER
+from balsa_node.images.refusals import Refusals
 from balsa_node.images.web import MAX_REDIRECTS, Web, authority, broken_off
 
 MAX_MANIFEST_BYTES = 4 << 20
@@ -46,6 +47,7 @@ class Registry:
         credentials: Credentials | None,
         reference: str,
         keyring: Keyring = no_keyring,
+        refusals: Refusals | None = None,
     ) -> None:
         """Set up the client for one image. `credentials` are for the registry itself, which is the last endpoint.
         Its mirrors, and the servers that any of them redirect to, get their own from `keyring`.
@@ -56,7 +58,7 @@ class Registry:
         self._places = []
         for each in endpoints:
             is_registry = each is endpoints[-1] or authority(each.url) == host
-            self._places.append(_Place(web, each, credentials if is_registry else None, keyring))
+            self._places.append(_Place(web, each, credentials if is_registry else None, keyring, refusals))
 
     async def resolve(self, tag: str) -> Resolved:
         """Resolve a tag to the manifest that it stands for now. Raises PullFailed if no endpoint can."""
@@ -110,11 +112,16 @@ class _Place:
     """The repository at one endpoint."""
 
     def __init__(
-        self, web: Web, endpoint: Endpoint, credentials: Credentials | None, keyring: Keyring
+        self,
+        web: Web,
+        endpoint: Endpoint,
+        credentials: Credentials | None,
+        keyring: Keyring,
+        refusals: Refusals | None,
     ) -> None:
         self.endpoint = endpoint
         self._web = web
-        self._authenticator = Authenticator(web, endpoint, credentials, keyring)
+        self._authenticator = Authenticator(web, endpoint, credentials, keyring, refusals)
 
     async def resolve(self, tag: str, reference: str) -> Resolved:
         async with await self.ask("HEAD", f"manifests/{tag}", {"Accept": ACCEPT}) as answer:
@@ -154,14 +161,17 @@ class _Place:
         """Send a request to the registry, authenticating once to each server on the way that answers 401.
         Raises PullFailed."""
         challengers: set[str] = set()
-        while True:
-            answer = await answers.with_retries(lambda: self._send(method, path, headers))
-            if answer.status != HTTPStatus.UNAUTHORIZED or len(challengers) > MAX_REDIRECTS:
-                return answer
+        answer = await answers.with_retries(lambda: self._send(method, path, headers))
+        while answer.status == HTTPStatus.UNAUTHORIZED and len(challengers) <= MAX_REDIRECTS:
             answer.release()
             url, challenge = str(answer.url), "\n".join(answer.headers.getall("WWW-Authenticate", ()))
-            await self._authenticator.answer(challenge, origin(url) in challengers, url)
-            challengers.add(origin(url))
+            async with self._authenticator.turn(url):
+                await self._authenticator.answer(challenge, origin(url) in challengers, url)
+                challengers.add(origin(url))
+                answer = await answers.with_retries(lambda: self._send(method, path, headers))
+                if answer.status == HTTPStatus.UNAUTHORIZED and origin(str(answer.url)) == origin(url):
+                    await self._authenticator.note_refusal(url)
+        return answer
 
     async def _send(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
         """Send a request. If the endpoint may use TLS, retry with TLS when it hangs up on plain HTTP or answers

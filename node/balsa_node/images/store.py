@@ -73,6 +73,7 @@ class Store:
     def __init__(self, root: Path, of_cluster: Path | None = None) -> None:
         """Open the store at `root`. `of_cluster` is the image directory of the cluster that uses it."""
         self.root = root
+        self.refusals = root / "refused-logins"
         self._own_names = [of_cluster / OWN_NAMES] if of_cluster else []
         self.blobs = root / "blobs"
         self._packed = root / "packed"
@@ -84,7 +85,14 @@ class Store:
     def create(self) -> None:
         try:
             self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
-            for each in (self.blobs, self._packed, self._names, self._images, self.root / "locks"):
+            for each in (
+                self.blobs,
+                self._packed,
+                self._names,
+                self._images,
+                self.root / "locks",
+                self.refusals,
+            ):
                 each.mkdir(parents=True, exist_ok=True)
             self.layers.create()
         except OSError as error:

@@ -144,6 +144,57 @@ async def test_an_expired_login_does_not_block_a_public_image(write, registry, p
     assert await puller.pull(name)
 
 
+@pytest.mark.parametrize("status", [400, 401, 403])
+async def test_a_refused_login_is_sent_once_until_the_user_logs_in_again(write, registry, puller, status):
+    sent = []
+
+    async def refuse_logins(request):
+        if request.path == "/token" and "Authorization" in request.headers:
+            sent.append(request)
+            return server_side.Response(status=status)
+        return None
+
+    registry.gives_tokens, registry.interceptor = True, refuse_logins
+    names = [registry.push(f"a:{number}", Image([])) for number in range(3)]
+    write(CLIENT, {"auths": {registry.host: {"username": "me"}}})
+    await puller.pull(names[0])
+    await asyncio.gather(*map(puller.pull, names))
+    assert len(sent) == 1
+    write(CLIENT, {"auths": {registry.host: {"username": "me"}}, "written": "again"})
+    await puller.pull(names[0])
+    assert len(sent) == 2
+
+
+async def test_pulls_at_the_same_time_send_a_wrong_password_once(write, registry, puller):
+    sent = []
+
+    async def ask_for_a_password(request):
+        sent.extend(request.headers.getall("Authorization", ()))
+        return server_side.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="a"'})
+
+    names = [registry.push(f"a:{number}", Image([])) for number in range(3)]
+    registry.interceptor = ask_for_a_password
+    write(CLIENT, {"auths": {registry.host: {"username": "me"}}})
+    failures = await asyncio.gather(*map(puller.pull, names), return_exceptions=True)
+    assert all("docker login" in str(failure) for failure in failures)
+    assert len(sent) == 1
+
+
+async def test_a_login_that_may_only_lack_one_repository_is_still_sent_where_it_is_needed(
+    write, registry, puller
+):
+    async def forbid_one(request):
+        is_missing = request.path == "/token" and "missing" in request.query["scope"]
+        return server_side.Response(status=403) if is_missing else None
+
+    registry.gives_tokens, registry.interceptor, registry.password = True, forbid_one, "private"
+    name = registry.push("a:1", Image([]))
+    write(CLIENT, {"auths": {registry.host: {"username": "me", "password": "private"}}})
+    with pytest.raises(Denied):
+        await puller.pull(f"{registry.host}/missing:1")
+    assert await puller.pull(name)
+
+
 @pytest.mark.parametrize(
     ("script", "said"),
     [(None, r"cannot be run \(No such file"), ("exec sleep 600", "did not answer within")],
