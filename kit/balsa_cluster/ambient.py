@@ -37,6 +37,37 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
         _update_clients()
 
 
+def _within_reach(environment: Mapping[str, str]) -> str | None:
+    """Name a store or cluster that a client with these variables finds by itself, or return None."""
+    from balsa_launcher.errors import ClusterError
+    from balsa_launcher.home import STORE_HOME_VARIABLE
+    from balsa_tools.choice import clusters
+
+    exported = store_variables.with_defaults(environment)
+    for name in (
+        store_variables.ENDPOINTS,
+        store_variables.DISCOVERY,
+        store_variables.CA,
+        STORE_HOME_VARIABLE,
+    ):
+        if (
+            exported.get(name) or environment.get(name) or store_variables.NOWHERE
+        ) != store_variables.NOWHERE:
+            return f"the store of ${name}"
+    for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_MASTER"):
+        if environment.get(name):
+            return f"the cluster of ${name}"
+    for path in (environment.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep):
+        if os.path.isfile(os.path.expanduser(path)):  # noqa: PTH111, PTH113 - these never raise
+            return f"the cluster of {path}"
+    with _variables({**dict.fromkeys(os.environ), **environment}):
+        try:
+            root = clusters.find().home.root
+        except ClusterError:  # Several clusters belong to this directory.
+            return "a cluster of this directory"
+    return f"the cluster in {root}" if root.exists() else None
+
+
 def _update_clients() -> None:
     for module in filter(None, map(sys.modules.get, _CLIENT_MODULES)):
         if hasattr(module, _CLIENT_DEFAULT):

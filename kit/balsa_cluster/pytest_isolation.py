@@ -18,6 +18,7 @@ _NOWHERE = "/dev/null/connect-only-after-the-fixture-balsa_cluster-has-started"
 _FIXTURE_PARAMETER = re.compile(
     rb"""(?:\bdef \w+\([^)]*\b|fixture\w*\([^)]*["'])balsa_(?:cluster|namespace|store|store_cluster)\b"""
 )
+SETTING = "balsa_isolate"
 _CLUSTER = "balsa_cluster"
 _STORE = "balsa_store_cluster"
 
@@ -73,6 +74,52 @@ class Isolation:
         self._has_store |= fixturedef.argname == _STORE
         if fixturedef.argname == _CLUSTER or (fixturedef.argname == _STORE and not self._lasts_for_cluster):
             self.end()
+
+
+class Unisolated:
+    """A pytest plugin for a suite in which the scan has found none of Balsa's fixtures. If pytest finds one after
+    all, the suite was imported with the user's own store and cluster within reach, so no test may run."""
+
+    def __init__(self) -> None:
+        self._variables = dict(os.environ)  # as they were before the suite was imported
+        self._refusal: str | None = None
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        users = (
+            item for item in session.items if {_CLUSTER, _STORE} & set(getattr(item, "fixturenames", ()))
+        )
+        if (user := next(users, None)) is None or session.config.option.collectonly:
+            return
+        self._refusal = self._refusal_for(user.nodeid)
+        # A worker of pytest-xdist cannot end the session with a message, so its tests fail one by one.
+        if self._refusal and not hasattr(session.config, "workerinput"):
+            raise pytest.UsageError(self._refusal)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self) -> None:
+        if self._refusal:
+            pytest.fail(self._refusal, pytrace=False)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_fixture_setup(
+        self, fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+    ) -> None:
+        """Also refuse a fixture that is requested by `getfixturevalue`, which the collection does not show."""
+        if fixturedef.argname in (_CLUSTER, _STORE):
+            self._refusal = self._refusal_for("a test")
+            if self._refusal:
+                request.session.shouldfail = self._refusal
+                pytest.fail(self._refusal, pytrace=False)
+
+    def _refusal_for(self, user: str) -> str | None:
+        from balsa_cluster import ambient
+
+        if (own := ambient._within_reach(self._variables)) is None:
+            return None
+        return (
+            f"{user} uses a fixture of Balsa that no test file or conftest.py names, so the suite was imported "
+            f"with {own} within its reach. Add `{SETTING} = true` to pytest's configuration."
+        )
 
 
 def uses_fixtures(config: pytest.Config) -> bool:

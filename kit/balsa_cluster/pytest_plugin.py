@@ -59,14 +59,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     artifacts = "directory for logs, objects and the journal of tests that failed (default: one below /tmp)"
     group.addoption("--balsa-artifacts", metavar="DIR", help=artifacts)
     parser.addini("balsa_artifacts", artifacts, default="")
+    isolate = "hide your own cluster and store from the suite, even if no test file names a fixture of Balsa"
+    parser.addini(pytest_isolation.SETTING, isolate, type="bool", default=False)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
-    if not os.environ.get(IN_A_SWEEP) and pytest_isolation.uses_fixtures(early_config):
+    if os.environ.get(IN_A_SWEEP):
+        return
+    if early_config.getini(pytest_isolation.SETTING) or pytest_isolation.uses_fixtures(early_config):
         isolation = pytest_isolation.Isolation()
         early_config.add_cleanup(isolation.end)
         early_config.pluginmanager.register(isolation, "balsa-isolation")
+    else:
+        early_config.pluginmanager.register(pytest_isolation.Unisolated(), "balsa-unisolated")
 
 
 def pytest_configure(config: pytest.Config) -> None:

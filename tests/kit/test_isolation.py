@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from balsa_cluster import ambient
+
 pytestmark = pytest.mark.slow
 
 AT_IMPORT = """
@@ -22,7 +24,8 @@ def output_of(directory, files, *words):
         (directory / name).write_text(text)
     variables = os.environ | {"KUBECONFIG": "mine", "ETCDCTL_ENDPOINTS": "my-store"}
     command = [sys.executable, "-m", "pytest", "-s", "-p", "no:cacheprovider", *words]
-    return subprocess.run(command, cwd=directory, env=variables, capture_output=True, text=True).stdout
+    done = subprocess.run(command, cwd=directory, env=variables, capture_output=True, text=True)
+    return done.stdout + done.stderr
 
 
 def test_a_suite_without_the_fixtures_keeps_its_environment(tmp_path):
@@ -75,3 +78,40 @@ def test_a_fixture_that_is_set_up_before_the_store_is_led_nowhere(tmp_path):
     output = output_of(tmp_path, {"test_a.py": BEFORE_THE_STORE})
     assert "in a fixture: unix:" in output
     assert "in a test: my-store" in output
+
+
+FIXTURE = "import pytest\n@pytest.fixture\ndef database(%s):\n    %s"
+IMPORTED = {
+    "conftest.py": "pytest_plugins = ['shop']",
+    "shop.py": FIXTURE % ("balsa_store", "..."),
+    "test_a.py": AT_IMPORT + "def test_it(database): ...",
+}
+REMEDY = "with the store of $ETCDCTL_ENDPOINTS within its reach. Add `balsa_isolate = true`"
+
+
+@pytest.mark.parametrize("words", [(), ("-n", "1")])
+def test_no_test_runs_if_the_scan_has_missed_a_fixture(tmp_path, words):
+    output = output_of(tmp_path, IMPORTED, *words)
+    assert REMEDY in output
+    assert "passed" not in output
+
+
+def test_a_fixture_that_is_requested_during_a_test_is_refused(tmp_path):
+    shop = FIXTURE % ("request", "request.getfixturevalue('balsa_store')")
+    assert REMEDY in output_of(tmp_path, IMPORTED | {"shop.py": shop}, "-k", "test_it")
+
+
+def test_the_setting_isolates_a_suite_that_the_scan_misses(tmp_path):
+    output = output_of(tmp_path, IMPORTED | {"pytest.ini": "[pytest]\nbalsa_isolate = true"}, "-k", "other")
+    assert "at import: /dev/null/" in output
+    assert "1 passed" in output
+
+
+def test_nothing_is_within_reach_without_variables_or_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    variables = {"KUBECONFIG": str(tmp_path / "config"), "BALSA_HOME": str(tmp_path / "home")}
+    assert ambient._within_reach(variables) is None
+    (tmp_path / "home").mkdir()
+    assert ambient._within_reach(variables) == f"the cluster in {tmp_path / 'home'}"
+    (tmp_path / "config").touch()
+    assert ambient._within_reach(variables) == f"the cluster of {tmp_path / 'config'}"
