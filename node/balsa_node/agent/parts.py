@@ -144,6 +144,8 @@ class Parts:
     devices: Devices = NO_DEVICES
     # Installs the pod's NetworkPolicy rules before its containers start.
     build_walls: Callable[[Object, str], Awaitable[None]] = _without_policies
+    # Says why a pod must wait, if a NetworkPolicy that selects it cannot be enforced.
+    policy_refusal: Callable[[Object], str | None] = lambda _: None
     runtime_class: Callable[[str], Awaitable[Object | None]] = _no_runtime_class
 
     def tell(self, pod: Object, reason: str, message: str, container: str = "") -> None:

@@ -36,6 +36,8 @@ def check(parts: Parts, pod: Object, container: Object) -> None:
     own = [container] if container in ephemeral_containers(pod) else []
     if why := table.refusal(_find_unsupported(parts, {"spec": {**pod["spec"], "ephemeralContainers": own}})):
         raise ConfigError(why)
+    if refusal := parts.policy_refusal(pod):
+        raise ConfigError(refusal)
 
 
 def check_isolation(parts: Parts, pod: Object, container: Object, mounts: Sequence[Mount]) -> None:

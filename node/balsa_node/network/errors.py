@@ -11,6 +11,8 @@ NetworkError
 
 from __future__ import annotations
 
+UNENFORCEABLE_POLICY = "cannot be enforced without network namespaces"
+
 
 class NetworkError(Exception): ...
 

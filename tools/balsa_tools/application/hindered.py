@@ -15,6 +15,7 @@ from balsa_control_plane.api import meta, selectors
 from balsa_control_plane.api.meta import Object
 from balsa_launcher.client import FAILURES, ClusterClient
 from balsa_node.agent import not_isolated
+from balsa_node.network.errors import UNENFORCEABLE_POLICY
 from balsa_node.runtime.process.shim import one_user
 from balsa_tools.why import images
 
@@ -89,7 +90,8 @@ def _is_hindered(pod: Object) -> bool:
 
 def _is_of_machine(message: str) -> bool:
     return images.is_of_machine(message) or any(
-        each in message for each in (one_user.WHY, one_user.WHY_NO_OWNER, not_isolated.WHY)
+        each in message
+        for each in (one_user.WHY, one_user.WHY_NO_OWNER, not_isolated.WHY, UNENFORCEABLE_POLICY)
     )
 
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from balsa_control_plane.api import meta
 from balsa_control_plane.api.meta import Object
 from balsa_node.agent import not_isolated
+from balsa_node.network.errors import UNENFORCEABLE_POLICY
 from balsa_tools.why import claims, held_pods, images, nodes, scheduling
 from balsa_tools.why.cause import Cause, grouped
 from balsa_tools.why.containers import failing, probes, rules
@@ -288,6 +289,8 @@ def _explain_start_failure(world: World, pod: Object, container: Object, reason:
         step = _machine_refusal_advice(pod)
     if not_isolated.WHY in message:
         step = "remove that setting or choose another mount path, or see how to get namespaces: balsa doctor"
+    if UNENFORCEABLE_POLICY in message:
+        step = "delete that policy, or see how to get network namespaces: balsa doctor"
     for kind in ("configmap", "secret"):
         if message.startswith(f'{kind} "') and "not found" in message:
             step = f"create the {kind} {message.split(chr(34))[1]}, or correct the reference to it"

@@ -6,9 +6,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
+from balsa_control_plane.api import meta
 from balsa_control_plane.api.meta import Object
+from balsa_control_plane.api.selectors import from_label_selector
 from balsa_control_plane.client.gvr import NETWORK_POLICIES
 from balsa_control_plane.client.informer import InformerFactory
+from balsa_node.network.errors import UNENFORCEABLE_POLICY
 from balsa_node.network.interface import Network
 from balsa_node.network.policy.surroundings import Surroundings
 
@@ -89,6 +92,14 @@ class PolicyGate:
         if self._enforcer is not None:
             await self._enforcer.pod_starts(pod, sandbox_id)
 
+    def refusal(self, pod: Object) -> str | None:
+        """Return why a pod's containers must wait, if a policy restricts the pod and cannot be enforced here."""
+        if self._network.name != "loopback" or pod["spec"].get("hostNetwork"):
+            return None
+        policies = self._policies.list(meta.namespace_of(pod))
+        names = sorted(meta.name_of(policy) for policy in policies if _restricts(policy["spec"], pod))
+        return f"networkpolicy/{names[0]} selects this pod, and {UNENFORCEABLE_POLICY}" if names else None
+
     def _on_policy_added(self, policy: Object) -> None:
         if self._network.name == "netns":
             self._ensure_enforcer().mark()
@@ -113,3 +124,13 @@ class PolicyGate:
     def _notify_listeners(self) -> None:
         for listener in self._listeners:
             listener()
+
+
+def _restricts(spec: Object, pod: Object) -> bool:
+    """Tell whether a policy selects the pod, and has a direction without a rule that allows everything."""
+    if not from_label_selector(spec.get("podSelector") or {}).matches(meta.labels(pod)):
+        return False
+    directions = spec.get("policyTypes") or (("Ingress", "Egress") if spec.get("egress") else ("Ingress",))
+    return not all(
+        any(not any(rule.values()) for rule in spec.get(direction.lower()) or ()) for direction in directions
+    )

@@ -353,3 +353,23 @@ async def test_the_proxy_hears_of_a_new_policy_although_the_nodes_filter_fails(n
     node.networks.refuses = lambda _, body: errno.ENOMEM if "balsa-policy-led" in str(body) else 0
     await node.isolate("egress")
     assert node.changes
+
+
+@pytest.mark.parametrize(
+    ("network", "rules", "fields", "waits"),
+    [
+        ("loopback", [], {}, True),
+        ("loopback", [{"ports": PORTS}], {}, True),
+        ("loopback", [{}], {}, False),
+        ("loopback", [], {"hostNetwork": True}, False),
+        ("netns", [], {}, False),
+    ],
+)
+async def test_a_pod_waits_if_a_policy_that_restricts_it_cannot_be_enforced(
+    node: Node, monkeypatch: Any, network: str, rules: list[Any], fields: dict[str, Any], waits: bool
+) -> None:
+    monkeypatch.setattr(node.network, "name", network)
+    await node.isolate("ingress", *rules)
+    reason = "networkpolicy/ingress selects this pod, and cannot be enforced without network namespaces"
+    assert node.gate.refusal(pod("own") | {"spec": fields}) == (reason if waits else None)
+    assert node.gate.refusal(pod("far")) is None
