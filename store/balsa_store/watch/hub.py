@@ -32,12 +32,17 @@ from balsa_store.watch.stream import (
     Watcher,
     WatchResponse,
     WatchStream,
+    event_bytes,
     extend_batch,
     make_batch,
 )
 
 SYNC_CHANGES = 2000  # the changes fetched for one watcher in one step
 SYNC_TURN_CHANGES = 8000  # the changes scanned in one turn, for all watchers of a stream
+# A step, and a turn, end with the revision that reaches this size. Encoding takes several times as much memory.
+SYNC_BYTES = 512 * 1024
+# A watcher that takes fragments has longer steps, so that its client meets fragments as it would in etcd.
+SYNC_FRAGMENTED_BYTES = 4 * 1024 * 1024
 MAX_WATCHERS_PER_STREAM = 1_000_000
 
 BROADCAST_ID = -1  # a progress response about all watchers of a stream
@@ -313,7 +318,10 @@ class WatchHub:
         The shell calls it after it has drained the outbox, and again later while it is True.
         """
         looked_at = 0
-        while stream.unsynced and stream.has_room and looked_at < SYNC_TURN_CHANGES:
+        end_bytes = stream.size_bytes + SYNC_BYTES
+        while stream.unsynced and stream.has_room:
+            if looked_at >= SYNC_TURN_CHANGES or stream.size_bytes >= end_bytes:
+                break
             watcher = next(iter(stream.unsynced))
             del stream.unsynced[watcher]
             looked_at += self._catch_up(watcher)
@@ -331,13 +339,11 @@ class WatchHub:
         except Compacted:
             self._cancel_compacted(watcher)
             return 0
-        spec = watcher.spec
         backlog = watcher.backlog
-        batch = watcher.backlog.batch
-        changes = backlog.changes[backlog.position : backlog.position + SYNC_TURN_CHANGES]
-        backlog.position += len(changes)
-        wanted = [record.plain() for record in changes if spec.wants(record)]
-        extend_batch(batch, [Event(r, self._store.previous(r) if spec.prev_kv else None) for r in wanted])
+        batch = backlog.batch
+        examined = self._examine(
+            backlog, watcher.spec, SYNC_FRAGMENTED_BYTES if watcher.fragment else SYNC_BYTES
+        )
         # A slice can end inside a revision, so nothing is sent before the whole backlog has been examined.
         if backlog.position == len(backlog.changes):
             watcher.backlog = None
@@ -351,7 +357,25 @@ class WatchHub:
             self._add_synced(watcher)
         else:
             watcher.stream.unsynced[watcher] = None
-        return max(1, len(changes))
+        return max(1, examined)
+
+    def _examine(self, backlog: Backlog, spec: Spec, most_bytes: int) -> int:
+        """Add the wanted changes of a backlog's next slice to its batch, and return how many were examined. Once
+        the batch is large enough, the backlog is cut before the next revision, whose values are not read."""
+        batch = backlog.batch
+        start = backlog.position
+        for kept in backlog.changes[start : start + SYNC_TURN_CHANGES]:
+            if batch.size_bytes >= most_bytes and kept.mod_revision > batch.events[-1].record.mod_revision:
+                backlog.reached = kept.mod_revision - 1
+                del backlog.changes[backlog.position :]
+                break
+            backlog.position += 1
+            if spec.wants(kept):
+                record = kept.plain()
+                event = Event(record, self._store.previous(record) if spec.prev_kv else None)
+                batch.events.append(event)
+                batch.size_bytes += event_bytes(event, spec.prev_kv)
+        return backlog.position - start
 
     def _backlog(self, watcher: Watcher) -> Backlog:
         """Fetch the next whole revisions of history for a watcher that is catching up. Raises Compacted."""

@@ -121,7 +121,7 @@ class WatchStream:
         self._outbox: deque[WatchResponse] = deque()
         self.taken_events = 0
         self.waiting_events = 0
-        self._size_bytes = 0
+        self.size_bytes = 0
         self._on_ready = on_ready
         self.next_id = 0
         self.progress_wanted = False
@@ -132,7 +132,7 @@ class WatchStream:
 
     @property
     def has_room(self) -> bool:
-        return self.waiting_events < MAX_OUTBOX_EVENTS and self._size_bytes < MAX_OUTBOX_BYTES
+        return self.waiting_events < MAX_OUTBOX_EVENTS and self.size_bytes < MAX_OUTBOX_BYTES
 
     @property
     def takes_requests(self) -> bool:
@@ -148,7 +148,7 @@ class WatchStream:
             self._outbox.append(response)
         if batch is not None:
             self.waiting_events += len(batch.events)
-            self._size_bytes += batch.size_bytes
+            self.size_bytes += batch.size_bytes
         if was_idle:
             self._on_ready()
 
@@ -167,7 +167,7 @@ class WatchStream:
         taken = list(self._outbox)
         self._outbox.clear()
         self.taken_events += self.waiting_events
-        self.waiting_events = self._size_bytes = 0
+        self.waiting_events = self.size_bytes = 0
         return taken
 
 
@@ -199,10 +199,12 @@ def extend_batch(batch: Batch, events: list[Event]) -> None:
     batch.size_bytes += _size_bytes(events, batch.prev_kv)
 
 
-def _size_bytes(events: list[Event], prev_kv: bool) -> int:
-    size = len(events) * EVENT_OVERHEAD_BYTES
-    for event in events:
-        size += len(event.record.key) + len(event.record.value)
-        if prev_kv and event.prev is not None:
-            size += len(event.record.key) + event.prev.value_bytes
+def event_bytes(event: Event, prev_kv: bool) -> int:
+    size = EVENT_OVERHEAD_BYTES + len(event.record.key) + len(event.record.value)
+    if prev_kv and event.prev is not None:
+        size += len(event.record.key) + event.prev.value_bytes
     return size
+
+
+def _size_bytes(events: list[Event], prev_kv: bool) -> int:
+    return sum([event_bytes(event, prev_kv) for event in events])

@@ -174,3 +174,28 @@ def test_a_new_store_wakes_a_stream_whose_first_turn_of_history_has_nothing_for_
     bench.hub.reset(store)
     assert bench.woken > woken
     assert told(bench.drain(stream)) == ["+a@5"]
+
+
+@pytest.mark.parametrize("prev_kv", [False, True])
+@pytest.mark.parametrize("spec", [Spec(b"a"), Spec(b"a", b"b")], ids=["key", "range"])
+def test_a_turn_of_catching_up_is_bounded_in_bytes(bench, monkeypatch, spec, prev_kv):
+    monkeypatch.setattr(hub_module, "SYNC_BYTES", 3000)
+    for _ in range(20):
+        bench.store.put(PutRequest(b"a", b"x" * 1000))
+    bench.store.take_events()
+    stream = watch(bench, Spec(spec.key, spec.range_end, prev_kv), start=3)
+    revisions = []
+    while not stream.is_idle:
+        assert stream.size_bytes < 3000 + 2200
+        batches = [response.batch for response in stream.take() if response.batch]
+        revisions += [event.record.mod_revision for batch in batches for event in batch.events]
+        bench.hub.sync(stream)
+    assert revisions == list(range(3, 23))
+    assert bench.hub.unsynced == 0
+
+
+def test_the_bound_in_bytes_does_not_divide_a_revision(bench, monkeypatch):
+    monkeypatch.setattr(hub_module, "SYNC_BYTES", 1)
+    bench.put(b"a")
+    _, first = watch(bench, start=2).take()
+    assert (first.revision, len(first.batch.events)) == (2, 3)
