@@ -4,9 +4,10 @@ etcd's.
     RequestError (balsa_store.mvcc.errors)
     ├── … what the state machine answers
     ├── NoLeader, TooManyRequests             certainly not applied, except for a renewal (see `keep_alive`)
-    ├── TimedOut, ServerStopped               a write may have been applied
+    ├── TimedOut, ServerStopped, AnswerDropped  a write may have been applied
     ├── RequestTooLarge, MessageTooLarge, BadRequest, Unimplemented
     ├── SessionExpired                        the write's name is forgotten; this attempt was not applied
+    ├── DownloadEnded                         the member has ended the download of a snapshot
     ├── Corrupt                               the CORRUPT alarm is set
     ├── MemberNotFound, MemberChangeRefused   membership
     └── WrongVersionFormat, DowngradeRefused, DowngradeInProcess
@@ -36,6 +37,11 @@ class TimedOut(RequestError):
 class ServerStopped(RequestError):
     code = Code.UNAVAILABLE
     message = "etcdserver: server stopped"
+
+
+class AnswerDropped(RequestError):
+    code = Code.UNAVAILABLE
+    message = "etcdserver: the response was dropped, because too many earlier ones are unread"
 
 
 class RequestTooLarge(RequestError):
@@ -113,6 +119,10 @@ class MessageTooLarge(TextError):
 
     def __init__(self, size_bytes: int, limit_bytes: int) -> None:
         super().__init__(f"grpc: received message larger than max ({size_bytes} vs. {limit_bytes})")
+
+
+class DownloadEnded(TextError):
+    code = Code.RESOURCE_EXHAUSTED
 
 
 class BadRequest(TextError):

@@ -30,7 +30,7 @@ from balsa_store.mvcc import snapshot as key_snapshot
 from balsa_store.mvcc.txn import MAX_NESTING, MAX_TXN_OPS
 from balsa_store.raft import codec, config, stretch
 from balsa_store.raft.storage import disk, log, record, segment_file, snapshot
-from balsa_store.service import limits, membership, watch_session
+from balsa_store.service import download, limits, membership, watch_session
 from balsa_store.traffic import live, record_files, recorder
 from balsa_store.watch import hub, stream
 from tests.store.limits_page import figures, misfits
@@ -47,7 +47,10 @@ PROMISED = {
     "Total size of the members' peer URLs": [membership.MAX_URL_BYTES],
     "Client connections of a member": [flags.MAX_CONNECTIONS],
     "Concurrent calls on one gRPC connection": [connection.MAX_STREAMS],
-    "Unread responses on one gRPC connection": [server.QUEUE_BYTES],
+    "Unread responses on one gRPC connection": [server.QUEUE_BYTES, server.MAX_QUEUE_BYTES],
+    "Pause in the download of a snapshot": [download.STALL_S, download.STALL_AT_QUOTA_S],
+    "Size of a member during a download": [download.MOST_OF_QUOTA],
+    "History that a watch stream reads": [hub.SYNC_BYTES, hub.SYNC_FRAGMENTED_BYTES],
     "Concurrent requests to a member's JSON gateway": [routes.MAX_IN_FLIGHT],
     "Writes in progress at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
     "Watch streams of a member": [watch_session.MAX_WATCH_STREAMS],

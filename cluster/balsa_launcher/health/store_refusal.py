@@ -59,15 +59,15 @@ def of_members(statuses: Iterable[tuple[str, Mapping[str, Any]]]) -> Refusal | N
     seen: dict[str, Mapping[str, Any]] = {}
     for name, status in statuses:
         seen[name] = status
-        if int(status.get("leader") or 0) and not _has_alarm(status.get("errors", ()), "CORRUPT"):
-            return _quota_refusal(status) if _has_alarm(status.get("errors", ()), "NOSPACE") else None
+        if int(status.get("leader") or 0) and not has_alarm(status.get("errors", ()), "CORRUPT"):
+            return _quota_refusal(status) if has_alarm(status.get("errors", ()), "NOSPACE") else None
     if corruption := store_damage.alarm_in(seen):
         says, _, remedy = corruption.removeprefix("The store ").partition(". ")
         return Refusal(says, remedy)
     return None
 
 
-def _has_alarm(errors: Iterable[str], kind: str) -> bool:
+def has_alarm(errors: Iterable[str], kind: str) -> bool:
     return any(f"alarm:{kind}" in error for error in errors)
 
 
@@ -102,12 +102,12 @@ def _ask_etcd(access: StoreAccess) -> Refusal | None:
 def of_etcd(errors: list[str], access: StoreAccess) -> Refusal | None:
     """Return the refusal that these errors of an existing etcd show. Pure."""
     where = f"at {access.servers}"
-    if _has_alarm(errors, "CORRUPT"):
+    if has_alarm(errors, "CORRUPT"):
         remedy = (
             f"Replace the damaged member or restore a backup, and then run `{access.etcdctl()} alarm disarm`."
         )
         return Refusal(f"{where} refuses requests under the alarm CORRUPT", remedy)
-    if _has_alarm(errors, "NOSPACE"):
+    if has_alarm(errors, "NOSPACE"):
         says = f"{where} refuses writes, because it has reached its quota (alarm NOSPACE)"
         remedy = f"Run `{access.etcdctl()}` with `compact REVISION`, `defrag` and `alarm disarm`, in turn."
         return Refusal(says, remedy, allows_reads=True)

@@ -1,4 +1,4 @@
-"""Helps each protocol to encode a response with many keys in slices, with the same result as at once.
+"""Helps each protocol to encode a long or large response in slices, with the same result as at once.
 
 The result is a list of pieces, since even to copy a whole answer may take long.
 """
@@ -9,14 +9,23 @@ from collections.abc import Callable, Sequence
 from typing import TypeGuard
 
 from balsa_store.mvcc.messages import DeleteRangeResponse, PutResponse, RangeResponse, Record, TxnResponse
-from balsa_store.mvcc.slices import Steps
+from balsa_store.mvcc.query import are_large, in_slices
+from balsa_store.mvcc.slices import SLICE_BYTES, Steps
 from balsa_store.service.methods import YIELD_RECORDS
 
 Answer = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
 
 
 def is_long(response: object) -> TypeGuard[Answer]:
-    return type(response) is not PutResponse and _count(response) > YIELD_RECORDS
+    return type(response) is not PutResponse and (_count(response) > YIELD_RECORDS or _is_large(response))
+
+
+def _is_large(response: object) -> bool:
+    if type(response) is RangeResponse:
+        return are_large(response.kvs)
+    if type(response) is DeleteRangeResponse:
+        return are_large(response.prev_kvs)
+    return type(response) is TxnResponse and any(map(_is_large, response.responses))
 
 
 def _count(response: object) -> int:
@@ -34,7 +43,7 @@ def _count(response: object) -> int:
 
 def in_pieces(encode: Callable[[Sequence[Record]], bytes], records: Sequence[Record]) -> Steps[list[bytes]]:
     pieces = []
-    for start in range(0, len(records), YIELD_RECORDS):
-        pieces.append(encode(records[start : start + YIELD_RECORDS]))
+    for part in in_slices(records, YIELD_RECORDS, SLICE_BYTES):
+        pieces.append(encode(part))
         yield
     return pieces

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import errno
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -46,7 +46,7 @@ def of_state(machine: StoreMachine, status: RaftStatus) -> Iterator[bytes]:
             yield piece
 
 
-def pieces(view: EtcdView) -> Iterator[tuple[bytes, int]]:
+def pieces(view: EtcdView) -> Generator[tuple[bytes, int]]:
     """Yield an etcd snapshot file of the view in pieces, each with the number of bytes that remain. Some pieces are
     empty, so that every step is short.
     """

@@ -73,7 +73,7 @@ def reading_range(
 ) -> Steps[RangeResponse]:
     """Answer a range request as of `revision`, yielding between slices of the work.
 
-    With `is_lazy`, the values of a long answer are read only as its records are used.
+    With `is_lazy`, the values of a long or large answer are read only as its records are used.
     """
     key = request.key
     end = request.range_end
@@ -97,10 +97,27 @@ def reading_range(
     more = 0 < request.limit < len(selected)
     kvs = selected[: request.limit] if more else selected
     show = _without_values if request.keys_only else plain
-    if len(kvs) <= slices.SLICE_KEYS:
-        return RangeResponse(now, show(kvs), more, count)
-    shown = _LazyRecords(kvs, show) if is_lazy else (yield from slices.mapping(show, kvs))
-    return RangeResponse(now, shown, more, count)
+    if is_lazy and (len(kvs) > slices.SLICE_KEYS or (not request.keys_only and are_large(kvs))):
+        return RangeResponse(now, _LazyRecords(kvs, show), more, count)
+    return RangeResponse(now, (yield from slices.mapping(show, kvs)), more, count)
+
+
+def are_large(records: Sequence[KeptRecord]) -> bool:
+    """Tell whether several records have more bytes of values than one slice. This reads no value."""
+    return len(records) > 1 and sum(_value_sizes(records, 0, len(records))) > slices.SLICE_BYTES
+
+
+def in_slices(records: Sequence[Record], most_records: int, most_bytes: int) -> Iterator[Sequence[Record]]:
+    """Yield the records of a response in parts within both bounds, or of one record. The values of a lazy
+    response are read a part at a time."""
+    for start in range(0, len(records), most_records):
+        for part in slices.within(_value_sizes(records, start, start + most_records), most_bytes):
+            yield records[start + part.start : start + part.stop]
+
+
+def _value_sizes(records: Sequence[KeptRecord], start: int, stop: int) -> list[int]:
+    kept = records.kept if isinstance(records, _LazyRecords) else records
+    return [len(it.value) if type(it) is Record else it.value_bytes for it in kept[start:stop]]
 
 
 class _LazyRecords(Sequence[Record]):
@@ -110,11 +127,11 @@ class _LazyRecords(Sequence[Record]):
     """
 
     def __init__(self, kept: list[KeptRecord], show: Callable[[Sequence[KeptRecord]], list[Record]]) -> None:
-        self._kept = kept
+        self.kept = kept
         self._show = show
 
     def __len__(self) -> int:
-        return len(self._kept)
+        return len(self.kept)
 
     @overload
     def __getitem__(self, index: int) -> Record: ...
@@ -124,8 +141,8 @@ class _LazyRecords(Sequence[Record]):
 
     def __getitem__(self, index: int | slice) -> Record | list[Record]:
         if isinstance(index, slice):
-            return self._show(self._kept[index])
-        return self._show([self._kept[index]])[0]
+            return self._show(self.kept[index])
+        return self._show([self.kept[index]])[0]
 
 
 def walk(

@@ -13,6 +13,7 @@ from itertools import accumulate, islice
 from typing import Any
 
 SLICE_KEYS = 1000  # any kind of work on this many keys takes a few milliseconds
+SLICE_BYTES = 2 * 1024 * 1024  # and so does encoding this many bytes of values
 
 type Steps[T] = Generator[None, None, T]
 

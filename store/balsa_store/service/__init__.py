@@ -4,5 +4,6 @@ keys           methods, service, quota, proposer (a write passes them in this or
 watches        watch_session, watch_admission, leader_check
 leases         lease_calls, keep_alive, concurrency (locks and elections)
 users          auth, auth_messages, guests
+backups        download
 the cluster    membership, downgrade, capabilities, hash_check
 """

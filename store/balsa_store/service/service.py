@@ -15,14 +15,12 @@ from __future__ import annotations
 import asyncio
 import time
 import zlib
-from collections.abc import AsyncIterator, Awaitable
-from contextlib import closing, suppress
+from collections.abc import Awaitable
+from contextlib import suppress
 from functools import partial
 
 from balsa_store import data_version
 from balsa_store.auth import authorize
-from balsa_store.backup import snapshot_file
-from balsa_store.backup.etcd_buckets import EtcdView
 from balsa_store.errors import BadRequest, Corrupt, NoLeader
 from balsa_store.mvcc.errors import Compacted, RequestError
 from balsa_store.mvcc.messages import (
@@ -239,15 +237,6 @@ class StoreService(Proposer):
         keys = await self.hash_kv(0)
         whole = zlib.crc32(keys.hash_revision.to_bytes(8, "big"), keys.hash)
         return HashResponse(whole, keys.compact_revision, keys.hash_revision)
-
-    async def snapshot(self) -> AsyncIterator[tuple[bytes, int]]:
-        """Yield the pieces of a snapshot file, each with the bytes that remain. Other tasks run in between."""
-        await self.between_entries()
-        with closing(EtcdView(self.machine, self.engine.status())) as view:
-            for piece, remaining_bytes in snapshot_file.pieces(view):
-                if piece:
-                    yield piece, remaining_bytes
-                await asyncio.sleep(0)
 
     async def defragment(self) -> None:
         """Free compacted history now instead of in the background. The store has no database file to defragment."""

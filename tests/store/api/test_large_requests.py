@@ -22,7 +22,7 @@ from balsa_store.mvcc import slices
 from balsa_store.mvcc.errors import KeyNotFound
 from balsa_store.mvcc.messages import Refusal
 from balsa_store.mvcc.slices import finished
-from balsa_store.service import watch_session
+from balsa_store.service import download, watch_session
 from balsa_store.service.service import StoreService
 from balsa_store.state import log_commands as c
 from balsa_store.state.lease_keeper import LeaseKeeper
@@ -128,7 +128,7 @@ async def test_midway_keys_are_read_as_before_and_leases_and_backups_wait(machin
     next(work)
     assert (await service.txn(kv.TxnRequest([kv.Compare(key=KEYS[0], version=1)]))).succeeded
     assert (await service.range(kv.RangeRequest(**ALL))).count == len(KEYS)
-    backup = service.snapshot()
+    backup = download.pieces(service)
     waiting = [
         asyncio.ensure_future(each) for each in (service.lease_time_to_live(LEASE, True), anext(backup))
     ]

@@ -21,6 +21,7 @@ from balsa_store.raft.interface import Member
 from balsa_store.raft.storage.directory import open_storage
 from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.snapshot import SnapshotMeta
+from balsa_store.service import download
 from balsa_store.state import log_commands as c
 from tests.store.members import client_context_of, running_cluster
 from tests.store.raft.scripted import commands, learner_added
@@ -80,7 +81,7 @@ def test_an_empty_file_or_a_snapshot_of_the_same_revision_is_replaced_without_a_
 
 async def test_a_snapshot_is_streamed_in_pieces_of_its_bound(monkeypatch):
     monkeypatch.setattr(snapshot_file, "BLOB_BYTES", 8192)
-    *whole, _, digest = [len(piece) async for piece, _ in Fixture().service.snapshot()]
+    *whole, _, digest = [len(piece) async for piece, _ in download.pieces(Fixture().service)]
     assert (set(whole), digest) == ({8192}, snapshot_file.DIGEST_BYTES)
 
 

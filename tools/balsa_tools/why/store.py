@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from balsa_launcher import health
-from balsa_launcher.health import absences
+from balsa_launcher.health import absences, store_refusal
 from balsa_launcher.health.store_refusal import Refusal
 from balsa_launcher.lifecycle.membership import Kind, Survey
 from balsa_tools.why.cause import Cause
@@ -52,7 +52,17 @@ def _explain_member(row: health.Row, away: absences.Absence | None, statuses: _S
     if not _knows_leader(name, statuses):
         says = "knows no leader" if name in statuses else "does not answer"
         return Cause(name, says, faults, do=(f"`balsa logs {name}` may say why",))
+    if _is_full_without_alarm(statuses[name]):
+        fact = "no alarm is raised while a snapshot or a long read keeps compacted history in use"
+        remedy = "end any backup that is reading from this member, or raise --quota-backend-bytes"
+        return Cause(name, "refuses writes, because it has reached its quota", (fact, *faults), do=(remedy,))
     return Cause(name, "is impaired", faults, do=(health.remedy(row),)) if faults else None
+
+
+def _is_full_without_alarm(status: Mapping[str, Any]) -> bool:
+    """Tell whether a member alone refuses writes. An alarm is reported for the whole store."""
+    is_full = 0 < int(status.get("dbSizeQuota", 0)) <= int(status.get("dbSize", 0))
+    return is_full and not store_refusal.has_alarm(status.get("errors", ()), "NOSPACE")
 
 
 def _knows_leader(name: str, statuses: _Statuses) -> bool:

@@ -23,10 +23,11 @@ from balsa_store.api.gateway.routes import StreamHandler, error_line
 from balsa_store.api.http.parser import Request as HttpRequest
 from balsa_store.api.http.server import Stream
 from balsa_store.client import channel_frames as frames
-from balsa_store.errors import BadRequest, ServerStopped, TooManyRequests
+from balsa_store.errors import BadRequest, DownloadEnded, ServerStopped, TooManyRequests
 from balsa_store.mvcc.errors import RequestError
 from balsa_store.mvcc.messages import Event
 from balsa_store.mvcc.slices import Steps
+from balsa_store.service import download
 from balsa_store.service import messages as m
 from balsa_store.service.auth import TokenKeeper
 from balsa_store.service.auth_messages import LeaderRequest
@@ -183,9 +184,13 @@ class JsonStreams:
         await request.client.serve(
             "Snapshot", lambda s, _: s.admit_maintenance(), self._for_caller(request), None
         )
-        async for blob, remaining in self._service.snapshot():
-            stream.sent_messages += 1
-            await stream.write(self._blob(blob, remaining))
+        try:
+            async with aclosing(download.pieces(self._service)) as pieces:
+                async for blob, remaining in pieces:
+                    stream.sent_messages += 1
+                    await stream.write(self._blob(blob, remaining))
+        except DownloadEnded as error:
+            await stream.write(error_line(error))
 
     def _blob(self, data: bytes, remaining: int) -> bytes:
         header = encode.encode_header(self._service.header())

@@ -32,11 +32,15 @@ from balsa_store.api.grpc.events import (
 from balsa_store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, refusal, trailers
 from balsa_store.api.grpc.keepalive import PingPolicy
 from balsa_store.api.http.server import Server
-from balsa_store.errors import ServerStopped, TextError, TooManyRequests
+from balsa_store.errors import AnswerDropped, ServerStopped, TextError, TooManyRequests
 from balsa_store.mvcc.errors import Code, RequestError
 from balsa_store.traffic.connection import ClientConnection, connection_of
 
 QUEUE_BYTES = 64 * 1024 * 1024  # answers waiting in one connection; beyond it new calls are refused
+# Calls that arrive together all pass that check. Beyond this bound, their larger answers are dropped.
+MAX_QUEUE_BYTES = 256 * 1024 * 1024
+_SMALL_ANSWER_BYTES = 1024
+_DROPPED = trailers(AnswerDropped.code, AnswerDropped.message)
 BUFFER_BYTES = 32 * 1024 * 1024  # new calls are refused too while a connection has this much half received
 UNREAD_BYTES = 1024 * 1024  # answers to pings and the like that a client may leave unread
 _EXPANDED_BYTES_PER_S = (
@@ -267,6 +271,10 @@ class GrpcConnection(asyncio.Protocol):
 
     def answer(self, stream_id: int, start: bytes, message: Answer, trailers: bytes) -> None:
         """Send a whole answer. Flush it at once if no other call is running whose answer could share the write."""
+        is_large = isinstance(message, list) or len(message) > _SMALL_ANSWER_BYTES
+        if is_large and self._http.sender.queued_bytes > MAX_QUEUE_BYTES:
+            self.end(stream_id, start + _DROPPED)
+            return
         self._http.answer(stream_id, start, message, trailers)
         if self._http.running == 1 and not self._flushing:
             self._flush()

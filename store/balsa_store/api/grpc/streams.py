@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
+from functools import partial
+from itertools import chain
 
 from balsa_base.encodings.protobuf import message_field, number_field
 from balsa_store.api.grpc import responses as encode
@@ -13,6 +15,9 @@ from balsa_store.api.grpc.call import Call
 from balsa_store.api.grpc.unary import health, read_message
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.errors import RequestError
+from balsa_store.mvcc.query import in_slices
+from balsa_store.mvcc.slices import SLICE_BYTES
+from balsa_store.service import download
 from balsa_store.service.auth_messages import LeaderRequest
 from balsa_store.service.concurrency import Concurrency
 from balsa_store.service.leader_check import require_leader_after_election
@@ -28,17 +33,20 @@ async def range_stream(service: StoreService, call: Call) -> None:
     request = read_message(kv.RangeRequest, await call.next() or b"")
     if call.wants_leader:
         await require_leader_after_election(service)
-    response = await call.client.serve("Range", StoreService.range, service, request, call.stream_id)
-    sent = size_bytes = 0
-    for at, record in enumerate(response.kvs):
+    read = partial(StoreService.range, is_lazy=True)
+    response = await call.client.serve("Range", read, service, request, call.stream_id)
+    waiting: list[kv.Record] = []
+    size_bytes = 0
+    for record in chain.from_iterable(in_slices(response.kvs, YIELD_RECORDS, SLICE_BYTES)):
         size_bytes += (added := len(record.key) + len(record.value))
-        if at > sent and (at - sent >= YIELD_RECORDS or size_bytes > service.limits.request_bytes):
-            await call.send(message_field(1, encode.records(response.kvs[sent:at])))
-            sent = at
+        if waiting and (len(waiting) >= YIELD_RECORDS or size_bytes > service.limits.request_bytes):
+            await call.send(message_field(1, encode.records(waiting)))
+            waiting = []
             size_bytes = added
             await asyncio.sleep(0)  # yield, since a client with wide windows never makes this loop wait
+        waiting.append(record)
     header = encode.header_field(service.header(response.revision))
-    last = encode.range_message(header, encode.records(response.kvs[sent:]), response)
+    last = encode.range_message(header, encode.records(waiting), response)
     await call.send(message_field(1, last))
     call.finish()
 
@@ -46,9 +54,10 @@ async def range_stream(service: StoreService, call: Call) -> None:
 async def snapshot(service: StoreService, call: Call) -> None:
     await call.next()
     await call.client.serve("Snapshot", lambda s, _: s.admit_maintenance(), service, None, call.stream_id)
-    async for blob, remaining_bytes in service.snapshot():
-        header = encode.header_field(service.header())
-        await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))
+    async with aclosing(download.pieces(service)) as pieces:
+        async for blob, remaining_bytes in pieces:
+            header = encode.header_field(service.header())
+            await call.send(encode.snapshot_blob(header, remaining_bytes, blob, VERSION))
     call.finish()
 
 

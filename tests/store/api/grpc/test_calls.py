@@ -161,6 +161,19 @@ async def test_answers_that_wait_for_a_window_are_bounded(peer, monkeypatch) -> 
     assert await refusal(peer.read(streams[2])) == (8, "etcdserver: too many requests")
 
 
+async def test_answers_of_calls_that_were_admitted_together_are_bounded(peer, monkeypatch) -> None:
+    monkeypatch.setattr(server, "MAX_QUEUE_BYTES", 100_000)
+    await peer.call("Put", key=b"k", value=bytes(100_000))
+    peer.answers = False
+    streams = []
+    for _ in range(3):
+        peer.http.clear_outbound_data_buffer()  # its window updates
+        streams.append(peer.open("Range", GET, end=True))
+        await asyncio.sleep(0.01)
+    assert [stream in peer.ended for stream in streams] == [False, False, True]
+    assert await refusal(peer.read(streams[2])) == (14, server.AnswerDropped.message)
+
+
 async def test_a_silent_client_is_pinged_after_a_minute_and_has_20_s_to_answer(peer) -> None:
     async def after(seconds: float) -> tuple[int, bool]:
         await asyncio.sleep(seconds)
