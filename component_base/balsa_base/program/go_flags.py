@@ -78,6 +78,13 @@ def _short_flags(
         yield name, "true"
 
 
+def integer(text: str) -> int:
+    """Parse the value of an integer flag. As in Go, 010 is 8 and 0x10 is 16. Raises ValueError."""
+    if not text.isascii() or text != text.strip():
+        raise ValueError(text)
+    return int(text, 8 if re.fullmatch(r"[-+]?0[\d_]+", text) else 0)
+
+
 def first_word(words: Sequence[str], switches: Collection[str]) -> int | None:
     """Return the position of the first word that is no flag or value. An unknown flag is taken to have a value."""
     is_value = False

@@ -101,7 +101,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     restore.add_argument(
         "--bump-revision",
-        type=int,
+        type=go_flags.integer,
         default=0,
         metavar="N",
         help="raise the revision by N, above all that clients saw after the snapshot; needs --mark-compacted",

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from balsa_base.encodings import yaml_text
-from balsa_base.program import input_files
+from balsa_base.program import go_flags, input_files
 from balsa_base.program.flags import parse_bool, parse_duration
 from balsa_store.member import etcd_flags, flags
 
@@ -61,6 +61,6 @@ def _spelled(name: str, typed: Any) -> str:
     kind = action and action.type
     if isinstance(meant, bool) and (kind is parse_bool or name in etcd_flags.NAMES):
         return str(meant).lower()
-    if isinstance(meant, int) and _AS_FLOAT.fullmatch(typed) and kind in (int, parse_duration):
+    if isinstance(meant, int) and _AS_FLOAT.fullmatch(typed) and kind in (go_flags.integer, parse_duration):
         typed = str(meant)  # Helm prints a large number as 8.589934592e+09. A name such as 1e3 has to stay.
     return f"{typed}ns" if kind is parse_duration and typed.isdigit() else typed

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from functools import cache
 
+from balsa_base.program import go_flags
 from balsa_base.program.flags import Parser, parse_duration
 from balsa_store.api.grpc.keepalive import MIN_TIME_S
 from balsa_store.auth.tokens import TOKEN_TTL_S
@@ -79,7 +80,7 @@ def _other_flags_of_etcd(parser: Parser) -> None:
     )
     add(
         "--auth-token-ttl",
-        type=int,
+        type=go_flags.integer,
         default=int(TOKEN_TTL_S),
         metavar="SECONDS",
         help="how long an unused token is valid",
@@ -119,7 +120,7 @@ def _member_flags(parser: Parser) -> None:
     )
     add(
         "--listen-client-fd",
-        type=int,
+        type=go_flags.integer,
         help="file descriptor of a listening socket for clients, used instead of URLs",
     )
     add(
@@ -246,37 +247,45 @@ def _tuning_flags(parser: Parser) -> None:
     add = parser.add_argument
     add(
         "--heartbeat-interval",
-        type=int,
+        type=go_flags.integer,
         default=100,
         metavar="MS",
         help="time between two heartbeats of the leader; an idle leader waits half an election timeout",
     )
     add(
         "--election-timeout",
-        type=int,
+        type=go_flags.integer,
         default=1000,
         metavar="MS",
         help="time without a leader after which an election starts",
     )
-    add("--snapshot-count", type=int, default=10_000, help="number of log entries between two snapshots")
+    add(
+        "--snapshot-count",
+        type=go_flags.integer,
+        default=10_000,
+        help="number of log entries between two snapshots",
+    )
     add(
         "--quota-backend-bytes",
-        type=int,
+        type=go_flags.integer,
         default=QUOTA_BYTES,
         help="size of the data beyond which writes are refused; a negative value turns the quota off",
     )
     add(
         "--max-request-bytes",
-        type=int,
+        type=go_flags.integer,
         default=MAX_REQUEST_BYTES,
         help="largest size of a request, up to 32 MiB",
     )
     add(
-        "--max-txn-ops", type=int, default=MAX_TXN_OPS, help="largest number of operations in one transaction"
+        "--max-txn-ops",
+        type=go_flags.integer,
+        default=MAX_TXN_OPS,
+        help="largest number of operations in one transaction",
     )
     add(
         "--max-concurrent-connections",
-        type=int,
+        type=go_flags.integer,
         default=MAX_CONNECTIONS,
         help="largest number of client connections; the limit on open files may lower it",
     )

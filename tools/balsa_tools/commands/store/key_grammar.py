@@ -11,10 +11,11 @@ import re
 import sys
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
+from balsa_base.program import go_flags
 from balsa_launcher.store_access import REQUEST_TIMEOUT_S
 from balsa_store.client import etcdctl_flags
-from balsa_tools.commands.hints import say
 from balsa_tools.commands.store import keys
 
 _INT64_END = 2**63
@@ -140,10 +141,11 @@ def add_delete(parser: ArgumentParser) -> None:
 
 
 def number(text: str) -> int:
-    value = decimal(text)
-    if text.startswith("0") and value >= 8:
-        say(f"warning: {text} counts as {value}; etcdctl reads a leading 0 as octal", file=sys.stderr)
-    return value
+    """Parse the value of a flag. Like etcdctl, this reads 010 as 8 here, and as 10 in other arguments."""
+    with suppress(ValueError):
+        if 0 <= (value := go_flags.integer(text)) < _INT64_END:
+            return value
+    raise ArgumentTypeError(f"{text!r} is not a whole number from 0 to 2^63 - 1")
 
 
 def decimal(text: str) -> int:
