@@ -16,10 +16,11 @@ import socket
 import ssl
 import time
 from collections.abc import Coroutine, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from balsa_base.program import logs, process, watchdog
+from balsa_base.program import logs, paths, process, watchdog
 from balsa_base.program.process import FatalError, Lifecycle
 from balsa_base.program.scratch import ScratchSpace
 from balsa_certs.errors import CertsError
@@ -62,7 +63,8 @@ from balsa_store.raft.errors import (
 )
 from balsa_store.raft.network.measured import MeasuredDisk, PeerStats
 from balsa_store.raft.network.transport import PeerTransport
-from balsa_store.raft.storage import power_loss
+from balsa_store.raft.storage import directory, power_loss
+from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.packed_entries import BlockFiles
 from balsa_store.service import quota
 from balsa_store.service.auth import TokenKeeper
@@ -106,6 +108,7 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     _refuse_data_of_etcd(args)
     settings.choose_durability(args)
     new_cluster.prepare(settings.data_dir(args), args.name, args.force_new_cluster)
+    _refuse_other_directory(args)
     args.peer_trust = settings.peer_trust(args)
     if args.peer_trust is not PeerTrust.FILES:
         own_certificates.make_for_peers(args, args.peer_trust)
@@ -131,6 +134,21 @@ def _refuse_data_of_etcd(args: argparse.Namespace) -> None:
         raise FatalError(str(error)) from error
     except OSError as error:
         raise fatal(error, settings.data_dir(args)) from error
+
+
+def _refuse_other_directory(args: argparse.Namespace) -> None:
+    """Refuse a directory that is in use or is another member's, before the certificates in it are replaced."""
+    data_dir = settings.data_dir(args)
+    try:
+        with suppress(OSError):  # The start reports a directory that cannot be read.
+            if paths.exists(data_dir / "lock"):
+                os.close(directory.lock_directory(data_dir))
+            config = RaftConfig(
+                args.name, data_dir, settings.initial_cluster(args), args.initial_cluster_token
+            )
+            directory.check_owner(config, OsDisk())
+    except (StorageError, ValueError) as error:
+        raise FatalError(str(error)) from error
 
 
 async def _serve_or_rejoin(args: argparse.Namespace, lifecycle: Lifecycle) -> None:

@@ -134,20 +134,34 @@ class MemberChores:
             await asyncio.sleep(AWAITED_S)
 
     async def _warn_of_unfinished_removal(self) -> None:
-        """Warn until the first leader if the log has a removal that is not known to be committed."""
-        core = self._replica.core
+        """Warn until the first leader if a removal that is not known to be committed keeps a majority away."""
         await asyncio.sleep(AWAITED_S)
         while not self._replica.leadership.changes:
-            for index in pending_changes.indexes(core.log, core.applied):
-                change = unpack_change(core.log.entry(index)[0])[2]
-                if change.operation is Operation.REMOVE:
-                    _log.warning(
-                        "there is no leader, and a removed member still counts for the majority, because its "
-                        "removal is not known to be committed. Start the other members. If they are gone for "
-                        "good, start this one with --force-new-cluster",
-                        member=change.member.name,
-                    )
+            removed = self._unfinished_removal()
+            if removed is not None and not self._reaches_majority():
+                _log.warning(
+                    "there is no leader, and a removed member still counts for the majority, because its "
+                    "removal is not known to be committed. Start the other members. If they are gone for "
+                    "good, start this one with --force-new-cluster",
+                    member=removed.name,
+                )
             await asyncio.sleep(AWAITED_S)
+
+    def _unfinished_removal(self) -> Member | None:
+        """Return the voter that the last change removes, unless that is committed. All earlier changes are."""
+        core = self._replica.core
+        index = next(pending_changes.indexes(core.log, max(core.applied, core.log.commit)), None)
+        if index is None:
+            return None
+        change = unpack_change(core.log.entry(index)[0])[2]
+        is_voter = change.member.id in self._replica.membership.voters
+        return change.member if change.operation is Operation.REMOVE and is_voter else None
+
+    def _reaches_majority(self) -> bool:
+        voters = self._replica.membership.voters
+        own = self._storage.member_id
+        reached = [voter for voter in voters if voter == own or self._replica.is_connected(voter)]
+        return len(reached) > len(voters) // 2
 
     async def _publish(self) -> None:
         """Propose this member's name, client URLs and data ID as a membership change, and retry until the

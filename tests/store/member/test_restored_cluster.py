@@ -241,3 +241,38 @@ async def test_a_new_cluster_can_be_forced_at_the_first_start_after_a_restore(st
     alone.flags = ["--force-new-cluster"]
     await start_and_write(stopped, alone)
     assert [member.name for member in alone.engine.status().members] == [alone.name]
+
+
+def files_of(member: Member) -> dict[str, bytes]:
+    return {str(path): path.read_bytes() for path in member.data_dir.rglob("*") if path.is_file()}
+
+
+def restore_without_flags(member: Member) -> None:
+    shutil.rmtree(member.data_dir)
+    backup = member.data_dir.parent / "backup"
+    assert snapshot_command.main(["restore", str(backup), f"--data-dir={member.data_dir}"]) == 0
+
+
+async def test_a_single_member_needs_no_flags_for_its_restore(stopped: Cluster) -> None:
+    member = stopped.members[1]  # The first member has the default peer URL.
+    restore_without_flags(member)
+    member.flags = [f"--initial-cluster={stopped.initial_cluster.split(',')[1]}"]
+    for _ in range(2):
+        await member.start()
+        async with stopped.client(member.url) as client:
+            await ready(client)
+            assert (await client.range(b"key")).kvs[0].value == b"old"
+        assert await member.terminate() == 0
+
+
+async def test_a_member_that_the_restore_does_not_list_is_refused_and_changes_no_file(
+    stopped: Cluster,
+) -> None:
+    member = stopped.members[1]  # The first member has the default peer URL.
+    restore_without_flags(member)
+    before = files_of(member)
+    await member.start()
+    status, why = await member.ended()
+    assert status == 1
+    assert "was restored for the cluster default=https://127.0.0.1:2380" in why
+    assert files_of(member) == before

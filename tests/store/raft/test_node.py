@@ -258,6 +258,19 @@ async def test_a_member_without_a_leader_says_that_a_removal_is_unfinished(direc
     assert "a removed member still counts for the majority" in caplog.text
 
 
+async def test_a_member_that_reaches_a_majority_does_not_advise_a_new_cluster(directory, caplog):
+    node = await directory.lead()
+    node.transport.connected.clear()
+    with pytest.raises(OutcomeUnknown):
+        await node.remove_member(ident("C"))
+    await node.stop()
+    node = await directory.start("ABC")
+    node.transport.receiver.on_connected(ident("B"))  # It is connected, but there is no leader yet.
+    await asyncio.sleep(member_chores.AWAITED_S + 1)
+    assert not node.status().leader_id
+    assert "--force-new-cluster" not in caplog.text
+
+
 async def test_only_a_leader_hands_over_and_only_to_a_voter(directory):
     node = await directory.start()
     with pytest.raises(NotLeader):
@@ -336,7 +349,7 @@ async def test_a_member_listens_where_it_is_told(tmp_path):
 
 
 async def test_a_member_whose_snapshot_does_not_list_it_ends_as_removed(tmp_path):
-    writer = SnapshotStore(OsDisk(), tmp_path / "member/snap").write(SnapshotMeta(2, 1, Membership({})))
+    writer = SnapshotStore(OsDisk(), tmp_path / "member/snap").write(SnapshotMeta(3, 1, Membership({})))
     writer.write_all(Toy().snapshot().chunks())
     writer.finish()
     await (node := RaftNode(on_a_real_disk(tmp_path), Toy(), clock=now)).start()

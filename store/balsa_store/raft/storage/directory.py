@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,7 @@ import msgpack
 
 from balsa_base.program import file_locks
 from balsa_store.raft.config import RaftConfig
-from balsa_store.raft.errors import Corrupted, DataDirLocked, Forgotten, Incomplete, WrongMember
+from balsa_store.raft.errors import Corrupted, DataDirLocked, Foreign, Forgotten, Incomplete, WrongMember
 from balsa_store.raft.membership import Membership, member_id
 from balsa_store.raft.storage import identity as identities
 from balsa_store.raft.storage import origin, ownership, small_file
@@ -79,15 +80,25 @@ def open_storage(
     elif copies and copies[0].founded:
         raise Incomplete(f"the log in {directory / 'wal'} is missing, so this member cannot continue")
     else:
+        state = WalState(_bootstrap_metadata(config, disk), entries=[FIRST])
         if snapshots.latest() is None:  # otherwise the directory was restored, and has its identity
             copies[:] = [_new_identity(config, disk, directory, data_id)]
-        check(state := WalState(_bootstrap_metadata(config, disk), entries=[FIRST]))
+        check(state)
         wal = Wal.create(disk, directory / "wal", state.metadata, FIRST, segment_bytes)
     try:
         return _opened(config, disk, next(iter(copies), None), data_id, snapshots, wal, state)
     except BaseException:
         wal.close()
         raise
+
+
+def check_owner(config: RaftConfig, disk: Disk) -> None:
+    """Raise WrongMember if the directory was not made for this member. This changes no file. Damage is left to
+    `open_storage`, after which it can be repaired."""
+    with suppress(Corrupted, Foreign):
+        ownership.check(config, disk, StoppedSnapshots(disk, config.data_dir / "member" / "snap"))
+        if not has_log(config.data_dir, disk):
+            _first_members(config, disk)
 
 
 def _published_data_id(directory: Path, snapshots: SnapshotStore, state: WalState) -> int:
@@ -215,17 +226,25 @@ def is_newly_restored(data_dir: Path, disk: Disk) -> bool:
 
 
 def _first_members(config: RaftConfig, disk: Disk) -> tuple[Membership, int]:
-    """Return the members of a new cluster and this member's ID. A restore that has named this member's peer URLs
-    takes precedence over the flags. Raises Corrupted."""
+    """Return the members of a new cluster and this member's ID. A restore takes precedence over the flags. Raises
+    Corrupted, WrongMember."""
     urls = config.initial_members[config.name]
     token = config.cluster_token
-    if is_newly_restored(config.data_dir, disk):
-        snapshots = StoppedSnapshots(disk, config.data_dir / "member" / "snap")
-        restored = snapshots.read_meta(snapshots.path(RESTORED_INDEX, RESTORED_TERM)).membership
-        for member in restored.members.values():
-            if set(member.peer_urls) == set(urls):
-                return restored, member.id
-    return Membership.initial(config.initial_members, token), member_id(urls, token)
+    if not is_newly_restored(config.data_dir, disk):
+        return Membership.initial(config.initial_members, token), member_id(urls, token)
+    snapshots = StoppedSnapshots(disk, config.data_dir / "member" / "snap")
+    restored = snapshots.read_meta(snapshots.path(RESTORED_INDEX, RESTORED_TERM)).membership
+    # A member that expects peers must not begin a store of its own, beside theirs.
+    is_alone = len(restored.members) == len(config.initial_members) == 1
+    for member in restored.members.values():
+        if is_alone or set(member.peer_urls) == set(urls):
+            return restored, member.id
+    listed = ",".join(f"{member.name}={url}" for member in restored.sorted() for url in member.peer_urls)
+    raise WrongMember(
+        f"{config.data_dir} was restored for the cluster {listed}, which has no member with the peer URLs "
+        f"{','.join(urls)}. Nothing was changed. Start this member with the restored URLs, or restore again with "
+        "the --name and --initial-cluster that it starts with"
+    )
 
 
 def _own_id(config: RaftConfig, membership: Membership) -> int:
