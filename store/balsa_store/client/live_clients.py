@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -80,10 +80,15 @@ class LiveView(msgspec.Struct):
     locks: list[LockState]
     is_truncated: bool = False
     failures: dict[str, str] = {}  # why members have not answered, by their URL
+    is_leaderless: bool = False  # No member that has answered has a leader, so the leases may be out of date.
 
 
-def merged(members: Iterable[MemberClients], failures: dict[str, str]) -> LiveView:
-    members = sorted(members, key=lambda member: -member.revision)
+def merged(
+    members: Iterable[MemberClients], failures: dict[str, str], leaderless: Collection[str] = ()
+) -> LiveView:
+    """Join the members' answers. The leases are those of the most current member. One of the `leaderless` hears of
+    no renewals, which change no revision either, so it comes last."""
+    members = sorted(members, key=lambda member: (member.member in leaderless, -member.revision))
     connections = [connection for member in members for connection in member.connections]
     watches = [watch for member in members for watch in member.watches]
     # A client may have replaced a compacted watch through another connection.
@@ -92,9 +97,9 @@ def merged(members: Iterable[MemberClients], failures: dict[str, str]) -> LiveVi
         w for w in watches if not (w.is_compacted and (w.client.identity, w.key, w.range_end) in replaced)
     ]
     leases = _with_owners(members, {connection.client for connection in connections})
-    return LiveView(
-        connections, watches, leases, _locks(leases), any(m.is_truncated for m in members), failures
-    )
+    is_truncated = any(member.is_truncated for member in members)
+    is_leaderless = bool(members) and members[0].member in leaderless
+    return LiveView(connections, watches, leases, _locks(leases), is_truncated, failures, is_leaderless)
 
 
 def lock_name(key: bytes, lease: int) -> bytes | None:

@@ -90,11 +90,16 @@ async def read(
 
 async def live(client: StoreClient, timeout_s: float = TIMEOUT_S) -> live_clients.LiveView:
     """Return the connections, watches, leases and locks of now, including those of Balsa's own processes."""
-    answers, failures = await _ask_all(
-        client,
-        lambda url: _ask(client, url, live_clients.CLIENTS_PATH, {}, live_clients.MemberClients, timeout_s),
-    )
-    return live_clients.merged(answers.values(), failures)
+    leaderless: set[str] = set()
+
+    async def of_member(url: str) -> live_clients.MemberClients:
+        answer = await _ask(client, url, live_clients.CLIENTS_PATH, {}, live_clients.MemberClients, timeout_s)
+        if answer.leases and not (await client.status(url, timeout_s)).leader:
+            leaderless.add(answer.member)
+        return answer
+
+    answers, failures = await _ask_all(client, of_member)
+    return live_clients.merged(answers.values(), failures, leaderless)
 
 
 async def _ask_all[T](

@@ -9,6 +9,7 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -19,6 +20,9 @@ from balsa_store.client.record_reader import Cursor, Gap
 from balsa_store.mvcc.query import in_range
 
 _ETCD_SILENCE_S = 1.0  # etcd's JSON gateway does not say when a watch has caught up.
+_MAX_SEARCHED = (
+    1000  # The search for the last changes takes a request for each. For more, all history is read.
+)
 _END_A_LEASE = ("LeaseRevoke", r.LEASE_EXPIRE)
 _WITHOUT_REVISION = (
     "Unlock",
@@ -163,6 +167,8 @@ async def _stored(
     store: StoreClient, key: bytes, range_end: bytes, after: int, until: int, limit: int
 ) -> list[KeyChange]:
     """Return the last changes that the store has, including the values that have outlasted a compaction."""
+    if limit < min(until - after, _MAX_SEARCHED):
+        after = await _before_last_changes(store, key, range_end, after, until, limit)
     changes: deque[KeyChange] = deque(maxlen=limit)
     start = after + 1
     while True:
@@ -180,11 +186,68 @@ async def _stored(
             return list(changes)
 
 
+async def _before_last_changes(
+    store: StoreClient, key: bytes, range_end: bytes, after: int, until: int, count: int
+) -> int:
+    """Return the revision after which the last `count` changes lie, or `after`. This reads no value.
+
+    Each of those changes concerns a key that was written last or deleted last. From there, the search steps back
+    through the key's versions.
+    """
+    deletions = await _last_deletions(store, key, range_end, after + 1, until, count)
+    # A candidate is a change's revision, its key, and whether the key existed just before it.
+    candidates = [(change.revision, change.key, True) for change in deletions]
+
+    async def add_puts(start: bytes, end: bytes, revision: int) -> None:
+        with suppress(Compacted):
+            found = await store.range(
+                start,
+                end,
+                revision=revision,
+                limit=count,
+                keys_only=True,
+                sort_order="DESCEND",
+                sort_target="MOD",
+            )
+            candidates.extend((kv.mod_revision, kv.key, kv.version > 1) for kv in found.kvs)
+
+    await add_puts(key, range_end, until)
+    for _ in range(count - 1):
+        if not candidates:
+            break
+        revision, changed, has_earlier = max(candidates)
+        candidates.remove((revision, changed, has_earlier))
+        if has_earlier and revision > after:
+            await add_puts(changed, b"", revision - 1)
+    return max(after, max(candidates)[0] - 1) if candidates else after
+
+
+async def _last_deletions(
+    store: StoreClient, key: bytes, range_end: bytes, start: int, until: int, count: int
+) -> deque[KeyChange]:
+    while True:
+        deletions: deque[KeyChange] = deque(maxlen=count)
+        try:
+            await _replay(store, key, range_end, start, until, deletions, only_deletions=True)
+        except Compacted as error:
+            start = max(start + 1, error.revision)
+        else:
+            return deletions
+
+
 async def _replay(
-    store: StoreClient, key: bytes, range_end: bytes, start: int, until: int, changes: deque[KeyChange]
+    store: StoreClient,
+    key: bytes,
+    range_end: bytes,
+    start: int,
+    until: int,
+    changes: deque[KeyChange],
+    only_deletions: bool = False,
 ) -> None:
-    """Append the changes from one revision up to another. Raises StoreError."""
-    watch = store.watch(key, range_end, start, prev_kv=True)
+    """Append the changes from one revision up to another. With `only_deletions`, no value is read. Raises
+    StoreError."""
+    filters = ["NOPUT"] if only_deletions else []
+    watch = store.watch(key, range_end, start, prev_kv=not only_deletions, filters=filters)
     try:
         async with asyncio.timeout(None) as silence:
             has_progress = True

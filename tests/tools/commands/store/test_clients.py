@@ -4,19 +4,24 @@ import asyncio
 import json
 import re
 import shlex
+from argparse import ArgumentTypeError
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from balsa_launcher.errors import ClusterError
 from balsa_store import own_client
-from balsa_store.client import Compare, StoreClient, lock_queue
-from balsa_store.client.live_clients import WatchState
+from balsa_store.client import Compare, StoreClient, lock_queue, record_reader
+from balsa_store.client.live_clients import LeaseKey, LeaseState, MemberClients, WatchState
 from balsa_store.client.request_record import Client
 from balsa_store.client.types import PutOp
 from balsa_tools.commands import history, parser, store, suggestions
+from balsa_tools.commands.store import key_grammar
 from balsa_tools.commands.store.guard import Guard
+from balsa_tools.store_clients import key_history
 from balsa_tools.why import render, watchers
+from balsa_tools.why import store as why_store
 from tests.store.members import running_cluster
 from tests.store.traffic.clients import identify_as
 from tests.support.waiting import eventually
@@ -221,3 +226,59 @@ def test_why_leaves_other_watchers_alone():
         watching(9, 9, is_balsa=True),
     )
     assert watchers.explain([busy, replacing, own]) is None
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+@pytest.mark.parametrize("keys", ["/a", "--prefix /"])
+async def test_history_reads_only_the_values_that_it_shows(shell, monkeypatch, keys, is_compacted):
+    for step in ["+b", "+a", "+a", "+c", "-a", "+a", "+a", "-c", "+c", "+a", "-a", "+a", "+a", "-b"]:
+        key = f"/{step[1]}".encode()
+        await (shell.user.put(key, b"v") if step[0] == "+" else shell.user.delete_range(key))
+    if is_compacted:
+        await shell.user.compact(8)
+    everything = await shell.documents(f"history {keys} --limit 0")
+    monkeypatch.setattr(key_history, "_change", seen := Mock(wraps=key_history._change))
+    for limit in range(1, 12):
+        seen.reset_mock()
+        assert await shell.documents(f"history {keys} --limit {limit}") == everything[-limit:]
+        assert sum(bool(call.args[0].kv.value) for call in seen.call_args_list) <= limit
+
+
+async def test_locks_are_those_of_a_member_that_has_a_leader(monkeypatch):
+    def answer(member, remaining_s):
+        lease = LeaseState(7, 60, remaining_s, None, 1, (LeaseKey(b"job/7", 2),))
+        return MemberClients(member, 9, [], [], [lease])
+
+    async def status(url, timeout_s):
+        return SimpleNamespace(leader=leaders[url])
+
+    answers = {"cut-off": answer("store-1", 0), "healthy": answer("store-2", 55)}
+    leaders = {"cut-off": 0, "healthy": 2}
+    monkeypatch.setattr(record_reader, "_ask", AsyncMock(side_effect=lambda _, url, *rest: answers[url]))
+    client = SimpleNamespace(endpoints=list(answers), status=status)
+    view = await record_reader.live(client)
+    assert view.locks[0].holder.remaining_s == 55
+    assert not view.is_leaderless
+    leaders["healthy"] = 0
+    assert (await record_reader.live(client)).is_leaderless
+
+
+@pytest.mark.parametrize(("typed", "limit"), [("10", 10), ("010", 8), ("0x10", 16), ("0", 0), ("00", 0)])
+def test_a_number_in_a_flag_is_read_as_by_etcdctl(typed, limit):
+    assert parser._parse(["store", "get", "k", "--limit", typed]).limit == limit
+
+
+@pytest.mark.parametrize("typed", ["08", "-1", "1.5", " 1", "\N{ARABIC-INDIC DIGIT ONE}"])
+def test_what_is_no_such_number_is_refused(typed):
+    with pytest.raises(ArgumentTypeError):
+        key_grammar.number(typed)
+
+
+@pytest.mark.parametrize(
+    ("size", "errors", "is_named"),
+    [(99, [], False), (100, [], True), (100, ["memberID:1 alarm:NOSPACE"], False)],
+)
+def test_why_names_a_member_that_refuses_writes_without_an_alarm(size, errors, is_named):
+    status = {"leader": "1", "dbSize": str(size), "dbSizeQuota": "100", "errors": errors}
+    cause = why_store._explain_member({"name": "store-1"}, None, {"store-1": status})
+    assert (cause is not None and "refuses writes" in cause.says) == is_named

@@ -25,7 +25,7 @@ async def clients(store: StoreClient, args: Namespace, _: Guard) -> None:
     since_s = time_since(args.since) if args.since else None
     activities, reading, view = await activity.read(store, since_s, args.all)
     report_failures(store, args, reading.failures | view.failures)
-    _warn_if_truncated(view)
+    _warn_if_incomplete(view)
     if args.since and reading.gaps:
         began = text.clock(max(gap.until_s for gap in reading.gaps))
         note(f"the numbers begin at {began}, since the record has dropped earlier requests")
@@ -115,13 +115,15 @@ def duration(seconds: float) -> str:
 async def _live(store: StoreClient, args: Namespace) -> LiveView:
     view = await record_reader.live(store)
     report_failures(store, args, view.failures)
-    _warn_if_truncated(view)
+    _warn_if_incomplete(view)
     return view
 
 
-def _warn_if_truncated(view: LiveView) -> None:
+def _warn_if_incomplete(view: LiveView) -> None:
     if view.is_truncated:
         say("warning: a member has more connections, watches or leases than it lists", file=sys.stderr)
+    if view.is_leaderless:
+        say("warning: no member that answers has a leader, so locks may be out of date", file=sys.stderr)
 
 
 def _show_table(
