@@ -11,6 +11,7 @@ from balsa_control_plane.api.meta import Object
 from balsa_control_plane.apiserver.storage.encryption.transformer import Scope
 
 _RENAMED = "-masked"  # the suffix of a key that needs another name
+_PRINTED = ("resources", "name", "apiVersion", "endpoint", "timeout")  # Any other field may hold a secret.
 
 
 def covers(one: Scope, other: Scope) -> bool:
@@ -19,13 +20,22 @@ def covers(one: Scope, other: Scope) -> bool:
 
 
 def refusal(rules: Sequence[Object]) -> str | None:
-    """Return why these otherwise valid rules are refused, with corrected rules that show no secret, or None."""
+    """Return why these otherwise valid rules are refused, or None. The text has corrected rules without their
+    secrets, unless those would encrypt less than was asked for."""
     if not (masks := _masks(rules)):
         return None
     problems = "; ".join(
         f'resource "{name}" is masked by earlier rule "{mask}"' for name, mask in masks.items()
     )
     result = corrected(rules)
+    if exposed := _exposed(rules, result):
+        return (
+            f"the encryption configuration is invalid: {problems}. No order of these rules both encrypts "
+            f"{', '.join(exposed)} and still reads the stored objects, because two rules cannot share a KMS. "
+            "Either make the KMS the first provider of the wildcard rule, and remove the masked rule. Or, if the "
+            "KMS has never encrypted those objects, move the masked rule first, and append the wildcard's other "
+            "providers to it"
+        )
     text = yaml.safe_dump({"resources": _without_secrets(result)}, sort_keys=False)
     return (
         f"the encryption configuration is invalid: {problems}. Use the following rules instead, with your keys' "
@@ -56,6 +66,24 @@ def corrected(rules: Sequence[Object]) -> list[Object]:
                 providers = _followed_by(providers, readers)
             result.append({"resources": names, "providers": providers})
     return sorted(result, key=_rank)
+
+
+def _exposed(rules: Sequence[Object], result: Sequence[Object]) -> list[str]:
+    """Return the resources whose own rule encrypts them, but which `result` would store in plain text."""
+    asked: dict[str, Object] = {}
+    for rule in rules:
+        for name in rule["resources"]:
+            asked.setdefault(name, rule["providers"][0])
+    encrypted = (name for name, provider in asked.items() if "identity" not in provider)
+    return [name for name in encrypted if _stores_plain_text(result, name)]
+
+
+def _stores_plain_text(rules: Sequence[Object], name: str) -> bool:
+    scope = Scope.parse(name)
+    for rule in rules:
+        if any(other == name or covers(Scope.parse(other), scope) for other in rule["resources"]):
+            return "identity" in rule["providers"][0]
+    return True
 
 
 def _followed_by(own: Sequence[Object], readers: Sequence[Object]) -> list[Object]:
@@ -117,9 +145,9 @@ def _width(name: str) -> int:
     return (scope.resource == "*") + (scope.group == "*")
 
 
-def _without_secrets(value: Any) -> Any:
+def _without_secrets(value: Any, field: str = "resources") -> Any:
     if isinstance(value, dict):
-        return {
-            key: "UNCHANGED" if key == "secret" else _without_secrets(each) for key, each in value.items()
-        }
-    return [_without_secrets(each) for each in value] if isinstance(value, list) else value
+        return {key: _without_secrets(inner, key) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_without_secrets(item, field) for item in value]
+    return value if field in _PRINTED or value is None else "UNCHANGED"

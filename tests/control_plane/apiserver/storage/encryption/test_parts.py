@@ -393,8 +393,16 @@ def test_corrected_rules_rename_no_other_key_and_repeat_no_provider() -> None:
 
 
 def test_the_refusal_names_a_rule_that_the_correction_drops() -> None:
-    rules = configuration((["*.*"], [IDENTITY, BY_SERVICE]), (["secrets"], [aesgcm()]))["resources"]
+    rules = configuration((["*.*"], [BY_SERVICE, IDENTITY]), (["secrets"], [aesgcm()]))["resources"]
     assert 'The providers of "*.*" still apply to "secrets"' in masked_rules.refusal(rules)
+
+
+@pytest.mark.parametrize("masked", ["secrets", "*.apps"])
+def test_rules_that_encrypt_less_than_was_asked_for_are_not_printed(masked: str) -> None:
+    rules = configuration((["*.*"], [IDENTITY, BY_SERVICE]), ([masked], [aesgcm()]))["resources"]
+    refusal = masked_rules.refusal(rules)
+    assert f"both encrypts {masked} and" in refusal
+    assert "providers:" not in refusal
 
 
 @pytest.mark.parametrize(("value", "is_noted"), [(VALUE, False), (b"k8s:enc:aesgcm:v1:k:", True)])
