@@ -85,6 +85,7 @@ class Home:
         self.root = root.absolute()
         self.spec = self.root / "cluster.json"
         self.good_spec = self.root / "cluster.json.good"
+        self.moved_keys = self.root / "moved-keys"
         self.components = self.root / "components.json"
         self.good_components = self.root / "components.json.good"
         self.kubeconfig = self.root / "kubeconfig"

@@ -112,14 +112,15 @@ def test_own_data_moves_to_an_etcd_and_back_and_overwrites_nothing(clusters, tmp
         move = ("up", *etcd.flags(), "--etcd-prefix=/shop", "--move-data")
         etcd.ctl("put", "app/key", "theirs")
         access_of(cluster).run(lambda client: client.put(b"/shop/cart", b""), TIMEOUT_S)
+        assert "another value or lease: app/key" in cluster.balsa(*move, check=False)
+        assert etcd.ctl("get", "app/key", "--print-value-only") == "theirs\n"
+        etcd.ctl("put", "app/key", "value")
         undecided = ("up", *etcd.flags(lets_balsa_compact=False), "--etcd-prefix=/shop", "--move-data")
         assert "such as app/key" in cluster.balsa(*undecided, check=False)
         assert cluster.status()["processes"], "a refused move stops nothing"
         output = cluster.balsa(*move)
-        assert "different value or lease: app/key" in output
         assert "which Kubernetes uses in the etcd: /shop/cart" in output
         assert "authentication was on, but is off in the etcd" in output
-        assert etcd.ctl("get", "app/key", "--print-value-only") == "theirs\n"
         previous = str(tmp_path / "previous.db")
         cluster.balsa(
             "store", "snapshot", "save", previous, "--data-dir", re.findall(r"--data-dir (.*?)`", output)[0]
@@ -127,7 +128,6 @@ def test_own_data_moves_to_an_etcd_and_back_and_overwrites_nothing(clusters, tmp
         copy.balsa("up", "--from", previous, "--store-only", "--stores=1")
         access_of(copy).run(check_keys, TIMEOUT_S)
         copy.balsa("down", "--delete")
-        etcd.ctl("put", "app/key", "value")
         access_of(cluster).run(check_keys, TIMEOUT_S)
         assert "Roles: app" in etcd.ctl("user", "get", "app")
 

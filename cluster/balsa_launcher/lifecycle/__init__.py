@@ -7,8 +7,10 @@ eviction     which pods a drain evicts, and how
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
 compaction   who may compact an existing etcd
 removed_settings  reset or name the settings that a cluster file no longer has
+kept_access  name the pods that keep an access which was closed; `closed_ports` closes this machine's ports
 egress_limits  refuse or name the limits on connections that the cluster's network cannot enforce
 own_data     read the user's own keys (`own_keys`), leases, users and roles; `own_data_move` writes them to an etcd
+moved_keys   refuse a move into an etcd that has other values, or keys that were deleted since an earlier move
 restored_members  start from members that were restored into an empty state directory
 shared       the extra steps of a start on one of several control-plane machines
 settings_trial  how these machines change their shared settings, all or none (pure)

@@ -27,7 +27,8 @@ from balsa_store.client.types import prefix_end
 
 MARK_SUFFIX = ".balsa_owner"
 MARK = (ETCD_PREFIX + MARK_SUFFIX).encode()
-MOVING = f"{ETCD_PREFIX}.balsa_moving".encode()
+MOVING_SUFFIX = ".balsa_moving"
+MOVING = (ETCD_PREFIX + MOVING_SUFFIX).encode()
 OLDEST = (3, 4)
 TIMEOUT_S = 2.5
 CAUSES = {  # explanations, by a part of the error's text

@@ -1,8 +1,9 @@
 """Copies the user's own keys, leases, users and roles into an existing etcd, for `balsa up --move-data`.
 
 The etcd may have other clients, so nothing that it has is changed: its keys, users and roles stay as they are.
-Authentication is never turned on, because that would lock its other clients out. What cannot be copied does not
-stop the move. It stays in the source, and `OwnData.left_out` names it.
+Authentication is never turned on, because that would lock its other clients out. `moved_keys` refuses a move
+whose keys the etcd contradicts. What cannot be copied for another reason does not stop the move.
+It stays in the source, and `OwnData.left_out` names it.
 
 A copy that was interrupted can be repeated. Keys that are there already are skipped. Adding a user or a role
 takes several calls, so `_ADDING` names the one that is not complete yet.
@@ -22,6 +23,7 @@ from balsa_launcher.lifecycle.own_data import OwnData
 from balsa_launcher.store_access import StoreAccess
 from balsa_launcher.wording import some
 from balsa_store.auth.messages import AuthState, Role, User
+from balsa_store.auth.ranges import Range
 from balsa_store.auth.table import ROOT
 from balsa_store.client import (
     Compare,
@@ -35,6 +37,7 @@ from balsa_store.client import (
 from balsa_store.lease.table import Lease
 from balsa_store.mvcc.messages import Record
 
+_WRITTEN_MEANWHILE = "that another client wrote to the etcd during the move"
 _ADDING = "{prefix}.balsa_adding"
 # Up to this many keys are written one by one, so that their order by creation stays. Leased keys always are.
 _MAX_SINGLE_WRITES = 10_000
@@ -54,24 +57,31 @@ async def write(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[s
 # ---- keys and leases
 
 
-async def _missing_keys(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[Record]:
-    """Return the keys of `data` that the etcd lacks, and drop from `data` those that must not be written."""
+async def writable_ranges(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[Range]:
+    """Return the ranges of the etcd that may get own keys, and drop the other keys from `data`."""
     writable = await own_data.permitted(client, spec.etcd_user, "READWRITE")
     data.keep(writable, f"that the etcd's user {spec.etcd_user} is not allowed to write")
     for prefix in sorted({spec.etcd_prefix, *await own_data.other_clusters(client, writable)}):
         writable = own_keys.without(writable, own_keys.of_cluster(prefix))
         data.keep(writable, f"under {prefix}, which Kubernetes uses in the etcd")
-    missing, different = {each.key: each for each in data.records}, set()
+    return writable
+
+
+async def _missing_keys(client: StoreClient, spec: ClusterSpec, data: OwnData) -> list[Record]:
+    """Return the keys of `data` that the etcd lacks, and drop from `data` those that must not be written."""
+    writable = await writable_ranges(client, spec, data)
+    missing = {record.key: record for record in data.records}
+    different = set()  # `moved_keys.check` has found none, but the etcd's other clients have continued since.
     async for there in own_data.scan(client, writable):
         here = missing.pop(there.key, None)
-        if here is not None and not _is_same(here, there.value, there.lease):
+        if here is not None and not is_same(here, there.value, there.lease):
             different.add(there.key)
-    data.drop(different, "for which the etcd keeps its own, different value or lease")
+    data.drop(different, _WRITTEN_MEANWHILE)
     used_bytes = (await client.status()).db_size_in_use_bytes
     return data.fit_under_quota(list(missing.values()), await client.quota_bytes(), used_bytes)
 
 
-def _is_same(record: Record, value: bytes, lease: int) -> bool:
+def is_same(record: Record, value: bytes, lease: int) -> bool:
     """Tell whether the etcd's key can stand for `record`. A key that expires cannot replace one that does not."""
     return record.value == value and bool(record.lease) == bool(lease)
 
@@ -106,7 +116,7 @@ async def _create(client: StoreClient, batch: list[Record], lease: int) -> dict[
     try:
         if (await client.txn(is_absent, [Op.put(each.key, each.value, lease) for each in batch])).succeeded:
             return {}
-        reason = "that another client wrote to the etcd during the move"
+        reason = _WRITTEN_MEANWHILE
     except LeaseNotFound:
         reason = "whose lease expired during the move"
     except InvalidArgument as error:  # For example, the etcd has a lower limit for the size of a request.

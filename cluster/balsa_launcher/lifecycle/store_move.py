@@ -32,6 +32,7 @@ from balsa_launcher.lifecycle import (
     compaction,
     etcd,
     membership,
+    moved_keys,
     own_data,
     own_data_move,
     own_keys,
@@ -150,6 +151,7 @@ def _move_to_own_store(home: Home, before: ClusterSpec, after: ClusterSpec, prog
             f"new store lacks too: {own_keys.named(earlier)}; to save the earlier data, run "
             "`balsa store snapshot save FILE --data-dir DIR`"
         )
+    moved_keys.remember(home, own.records)
     _set_aside(home, after, progress)
     _found_store(home, after, own)
     target = _out_of_reach(after)  # A write to the new store would be lost if the move failed.
@@ -185,9 +187,23 @@ def _move_to_etcd(home: Home, before: ClusterSpec, after: ClusterSpec, progress:
     source = StoreAccess.of(home, before)
     target = StoreAccess.of(home, after)
     with running_members(home, before), progress.during("moving"):
-        own = OwnData() if _is_same_etcd(home, before, after) else asyncio.run(own_data.read(home, before))
+        own = _checked_own_data(home, before, after)
+        moved_keys.remember(home, own.records)
         count, behind = asyncio.run(_copy(source, target, write_own_data))
     return _Moved(count, behind, own, warnings)
+
+
+def _checked_own_data(home: Home, before: ClusterSpec, after: ClusterSpec) -> OwnData:
+    """Read the own data that is to move into an etcd. Raises ClusterError if the etcd contradicts it, and
+    StoreError."""
+
+    async def read_and_check() -> OwnData:
+        own = await own_data.read(home, before)
+        async with own_data.plain_access(home, after).client(TIMEOUT_S) as client:
+            await moved_keys.check(client, home, after, own)
+        return own
+
+    return OwnData() if _is_same_etcd(home, before, after) else asyncio.run(read_and_check())
 
 
 def _is_same_etcd(home: Home, before: ClusterSpec, after: ClusterSpec) -> bool:
@@ -216,6 +232,9 @@ def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
     if _place(home, before) == _place(home, after):
         raise ClusterError("--move-data: the cluster is in this store already; nothing was changed")
     if after.etcd_servers:
+        if home.is_running():
+            with suppress(StoreError):  # The check is repeated once the cluster has stopped.
+                _checked_own_data(home, before, after)
         target = StoreAccess.of(home, after)
         etcd.ask(target, lambda client: _claim_target(client, home, after))
 

@@ -46,6 +46,8 @@ MADE: dict[str, tuple[str, ...]] = {
     "owner": (),
     "project.json": (),
     "file-settings.json": (),
+    "pod-access.json": (),
+    "moved-keys": (),
     "applied.json": (),
     "applied.lock": (),
     "machine.json": (),

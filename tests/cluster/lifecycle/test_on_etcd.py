@@ -175,15 +175,50 @@ def test_an_earlier_copy_of_the_state_does_not_overwrite_the_etcd(sim, stores):
     assert "/registry/pods/default/new" in stores.etcd.values()
 
 
-def test_own_keys_that_conflict_with_the_etcd_stay_behind_and_the_cluster_moves(sim, stores):
+@pytest.mark.parametrize("is_running", [True, False])
+@pytest.mark.parametrize("has_record", [True, False])
+def test_a_second_move_does_not_bring_old_values_back(sim, stores, is_running, has_record):
+    move = f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m"
     sim.up(f"{SMALL} --nodes 0")
-    stores.own.put({"app/same": "1", "app/different": "ours", "/shop/pods/default/web": ""})
-    stores.etcd.put(theirs := {"app/same": "1", "app/different": "theirs", "/shop.balsa_owner": "token /x"})
+    stores.own.put({"balance": "100", "revoked": "yes", "same": "1"})
+    assert "also moved 3 own keys" in sim.balsa(move)
+    sim.balsa("up --move-data --reset etcd-servers")
+    stores.own.put({"balance": "5"})
+    stores.own.store.delete_keys([b"revoked"])
+    stores.etcd.put({"theirs": "new"})
+    if not has_record:
+        sim.home.moved_keys.unlink()
+    if not is_running:
+        sim.balsa("down")
+    before = stores.etcd.values()
+    output = sim.balsa(move)
+    assert "another value or lease: balance, and 1 key that you have deleted since a move: revoked." in output
+    assert stores.etcd.values() == before
+    assert not sim.spec.etcd_servers
+    assert sim.home.is_running() == is_running
+    stores.etcd.store.delete_keys([b"balance", b"revoked"])
+    assert "also moved 2 own keys" in sim.balsa(move)
+    assert stores.etcd.values()["balance"] == "5"
+
+
+def test_the_record_of_moved_keys_keeps_its_format(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.etcd.put({"revoked": "yes"})
+    sim.home.moved_keys.write_bytes(b"balsa moved keys 1\n" + bytes.fromhex("b8de350c5a6ce14d"))
+    assert "deleted since a move: revoked." in sim.balsa(f"up --move-data {ETCD}")
+    for content in (b"balsa moved keys 2\n".ljust(24), b"balsa moved keys 1\ncut"):
+        sim.home.moved_keys.write_bytes(content)
+        assert "is damaged, or from a newer release" in sim.balsa(f"up --move-data {ETCD}")
+
+
+def test_own_keys_in_the_prefix_of_another_cluster_stay_behind_and_the_cluster_moves(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put({"app/same": "1", "/shop/pods/default/web": ""})
+    stores.etcd.put(theirs := {"app/same": "1", "app/other": "theirs", "/shop.balsa_owner": "token /x"})
     assert "Choose who compacts" in sim.balsa(f"up --move-data {ETCD}")
     assert not sim.spec.etcd_servers
     output = sim.balsa(f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=0")
     assert "the API servers do not compact the store" in output
-    assert "different value or lease: app/different\n" in output
     assert "which Kubernetes uses in the etcd: /shop/pods/default/web\n" in output
     assert "what was not moved is still in the previous store" in output
     assert {key: value for key, value in stores.etcd.values().items() if "registry" not in key} == theirs

@@ -117,20 +117,18 @@ def accounts(*users: User, roles: tuple[Role, ...] = (), enabled: bool = False) 
     return OwnData(auth=AuthState(enabled, 2, list(users), list(roles)))
 
 
-async def test_a_key_with_another_value_stays_behind_and_the_other_keys_move(etcd):
+async def test_a_key_that_another_client_has_written_meanwhile_stays_behind_and_the_other_keys_move(etcd):
     etcd.put({"different": "theirs", "same": "mine", "unrelated": "theirs"})
     assert await etcd.move(data := keys("different", "new", "same")) == ""
     assert etcd.values() == {"different": "theirs", "new": "mine", "same": "mine", "unrelated": "theirs"}
     assert data.summary() == "2 own keys"
-    assert data.left_out == [
-        "1 own key for which the etcd keeps its own, different value or lease: different"
-    ]
+    assert data.left_out == ["1 own key that another client wrote to the etcd during the move: different"]
 
 
 async def test_a_permanent_key_does_not_stand_for_a_leased_one(etcd):
     etcd.put({"lock": "mine"})
     await etcd.move(data := keys("lock", lease=LEASE))
-    assert data.left_out[0].endswith("different value or lease: lock")
+    assert data.left_out[0].endswith("during the move: lock")
     assert (data.leases, etcd.ttls_s) == ([], {})
 
 

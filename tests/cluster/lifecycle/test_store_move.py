@@ -83,6 +83,7 @@ def move(tmp_path, monkeypatch):
     )
     monkeypatch.setattr(own_data, "read", AsyncMock(return_value=own_data.OwnData(7)))
     monkeypatch.setattr(store_move, "_copy", AsyncMock(return_value=(0, 0)))
+    monkeypatch.setattr(store_move.moved_keys, "check", AsyncMock())
     return moved
 
 
