@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import stat
 from contextlib import suppress
+from itertools import chain, count
 from pathlib import Path
 
 from balsa_base.program import durability
@@ -32,9 +33,11 @@ def write_atomic(path: Path, data: bytes, mode: int = PRIVATE_MODE) -> None:
 
 
 def keep_as_previous(path: Path) -> Path:
-    """Rename a file that is about to be replaced, from `shop.db` to `shop.previous.db`, and return that path. An
-    earlier file of that name is replaced. Raises OSError."""
-    return path.replace(path.with_name(f"{path.stem}.previous{path.suffix}"))
+    """Rename a file that is about to be replaced, from `shop.db` to `shop.previous.db`, and return that path. If
+    that name is taken, the file becomes `shop.previous-2.db`, and so on. Raises OSError."""
+    marks = chain([".previous"], (f".previous-{number}" for number in count(2)))
+    places = (path.with_name(f"{path.stem}{mark}{path.suffix}") for mark in marks)
+    return path.rename(next(place for place in places if not os.path.lexists(place)))
 
 
 def remove_abandoned(directory: Path, name: str = "") -> None:

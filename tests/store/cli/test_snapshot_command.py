@@ -155,13 +155,15 @@ def test_only_an_earlier_snapshot_is_overwritten(tmp_path: Path, capsys) -> None
 
     file, previous = tmp_path / "backup.db", tmp_path / "backup.previous.db"
     file.write_text("notes")
+    file.chmod(0o600)
     saved(100)
     latest = saved(200)
     assert (previous.read_text(), file.stat().st_mode & 0o777) == ("notes", 0o600)
     capsys.readouterr()
     saved(1)
-    assert previous.read_bytes() == latest
-    assert f"is now {previous}" in capsys.readouterr().out
+    second = tmp_path / "backup.previous-2.db"
+    assert (previous.read_text(), second.read_bytes()) == ("notes", latest)
+    assert f"is now {second}" in capsys.readouterr().out
 
 
 def test_a_restore_that_fails_leaves_no_directory_that_a_member_would_take(

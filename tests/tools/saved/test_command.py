@@ -27,6 +27,7 @@ def test_the_file_of_another_cluster_or_of_a_later_state_is_kept(sim, monkeypatc
         path.write_bytes(content)
         assert "and is now shop.previous.balsa" in sim.balsa("save shop.balsa")
         assert previous.read_bytes() == content
+        previous.unlink()
     store.put({"/outside": ""})
     assert "previous" not in sim.balsa("save shop.balsa")
     latest = path.read_bytes()
