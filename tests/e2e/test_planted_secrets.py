@@ -77,7 +77,7 @@ def test_nothing_that_is_printed_or_exported_has_a_password(tmp_path: Path, monk
         kubectl("run", "p", "--image=localhost/a:1", f"--overrides={json.dumps({'spec': spec})}")
         until(lambda: f"***@{nobody}" in kubectl("get", "events"))
         printed |= {each: cluster.balsa(*each.split(), check=False) for each in COMMANDS}
-        printed["export"] = cluster.balsa("export", str(exported := tmp_path / "export"))
+        printed["export"] = cluster.balsa("export", "--with-values", str(exported := tmp_path / "export"))
         printed["ps"] = str(
             [Path("/proc", pid, "cmdline").read_text() for pid in leftovers.of_cluster(cluster.home)]
         )

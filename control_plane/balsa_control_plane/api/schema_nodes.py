@@ -173,6 +173,10 @@ class Schemas:
             self._roots[definition] = Node({"t": Type.STRUCT, "r": definition}, self)
         return self._roots[definition]
 
+    def has_kind(self, group: str, version: str, kind: str) -> bool:
+        """Tell whether this is a built-in kind of a resource."""
+        return f"{group}/{version}/{kind}" in self._kinds
+
     def lookup(self, group: str, version: str, kind: str) -> Node | None:
         name = self._kinds.get(f"{group}/{version}/{kind}")
         return self.root(name or META + kind)  # options and Status belong to every group

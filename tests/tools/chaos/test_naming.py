@@ -24,6 +24,7 @@ def deploy(sim, name, node="node-1", container=(), spec=(), labels=()):
     sim.put("pods", f"{name}-1", metadata=metadata, spec=template["spec"] | {"nodeName": node}, status=status)
 
 
+ANY_CHECK = "--check 'ns/default jsonpath={.kind}'"
 LOSS = "--rounds 1 --fault 'node-loss hosting=deployment/web spare-dependencies'"
 
 
@@ -51,10 +52,8 @@ def test_a_dependency_whose_connections_cannot_be_reset_gets_a_question_mark(clu
     deploy(cluster, "web", container={"args": ["ledger:80"]})
     deploy(cluster, "ledger", spec={"hostNetwork": True})
     monkeypatch.setattr(observer, "opened", without_observer)
-    output = run(
-        cluster, "deployment/web --rounds 1 --order listed --recover 1s --check 'ns/default jsonpath={.kind}'"
-    )
-    assert "? ledger not restarted" in output, output
+    output = run(cluster, f"deployment/web --rounds 1 --order listed --recover 1s {ANY_CHECK}")
+    assert "? ledger not restarted" in output
     assert (
         "deployment/web -n default --rounds 1 --fault 'pod-restart service/ledger namespace=default'`"
         in output
@@ -75,7 +74,7 @@ def test_the_node_of_another_workload_is_not_lost(cluster):
 @pytest.mark.parametrize(
     "line",
     [
-        f"namespace/default {LOSS} --check 'ns/default jsonpath={{.kind}}'",
+        f"namespace/default {LOSS} {ANY_CHECK}",
         "--rounds 1 --fault 'node-loss node-1'",
     ],
 )

@@ -80,3 +80,13 @@ def test_what_is_missing_is_named(sim):
         "exit 1\n"
     )
     assert sim.balsa("export out/.exported/below").startswith("2> balsa: cannot write to out/.exported/below")
+
+
+@pytest.mark.parametrize(("flag", "has_values"), [("", False), ("--with-values", True)])
+def test_the_data_of_objects_needs_a_flag(sim, flag, has_values):
+    sim.up(f"{SMALL} --nodes 1")
+    sim.put("configmaps", "settings", data={"dsn": "shop:hunter2@tcp(db)/shop"})
+    sim.balsa(f"export out {flag}")
+    exported = (sim.directory / "out/objects/configmaps.json").read_text()
+    assert '"dsn"' in exported
+    assert ("hunter2" in exported) == has_values

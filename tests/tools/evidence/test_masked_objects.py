@@ -113,3 +113,29 @@ def test_a_piece_of_a_token_is_found_at_any_offset(offset):
 def test_a_large_file_without_spaces_takes_no_quadratic_time(piece):
     original = config_map(data={"dashboard.json": piece * 100_000})
     assert ObjectMask(()).object(original) == original
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "password: hunter2",
+        "login failed, db.password: hunter2",
+        "AWS_SECRET=hunter2",
+        "AWS_SECRET_ACCESS_KEY: hunter2",
+        "MYSQL_PWD=hunter2",
+        "password = hunter2",
+        "{'password': 'a hunter2'}",
+        "password='a hunter2'",
+        "using token: hunter2",
+        "  secret: hunter",
+    ],
+)
+def test_a_credential_in_a_log_is_masked_by_its_form(line):
+    masked = ObjectMask(()).process_log(line.encode())
+    assert b"hunter" not in masked
+    assert b"***" in masked
+
+
+@pytest.mark.parametrize("line", [b"secret/db-password: not found", b"PWD=/srv", b"bypass: all"])
+def test_a_line_that_only_looks_similar_stays_readable(line):
+    assert ObjectMask(()).process_log(line) == line

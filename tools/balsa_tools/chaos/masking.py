@@ -22,13 +22,13 @@ from balsa_control_plane.client.informer import InformerFactory
 from balsa_launcher.home import Home
 from balsa_tools.evidence import edits
 from balsa_tools.evidence.gather import RECENT_S
-from balsa_tools.evidence.mask import Mask, values_of
+from balsa_tools.evidence.mask import BY_SYNTAX, Mask, values_of
 
 _MAX_VALUES = 20_000  # with more, the output of checks is withheld
 _MAX_PRINTED_BYTES = 1 << 20  # by one call of a function; the rest is dropped
 
 Masking = Callable[[str], str]
-WITHOUT_SECRETS: Masking = Mask()
+WITHOUT_SECRETS: Masking = BY_SYNTAX
 
 
 @asynccontextmanager

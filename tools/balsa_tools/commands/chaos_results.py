@@ -18,6 +18,8 @@ from balsa_tools.chaos.outcome import Outcome
 from balsa_tools.chaos.planned import Plan
 from balsa_tools.chaos.words import BadPlan
 from balsa_tools.commands.hints import say
+from balsa_tools.evidence.mask import BY_SYNTAX
+from balsa_tools.evidence.masked_result import masked
 from balsa_tools.report import files
 
 
@@ -31,24 +33,29 @@ class Results:
         self._junit = _choose_path(args.junit, junit.MARK, "--junit") if args.junit else None
         self.history = _choose_path(args.history, records.FILE_MARK, "--history") if args.history else None
         if self.history is not None:
-            self.history.write_bytes(b"")
+            files.write(self.history, b"")
 
     def say(self, line: str) -> None:
-        """Print a line at once, also into a pipe."""
+        """Print a masked line at once, also into a pipe."""
         with suppress(BrokenPipeError):  # the report is still worth writing
-            say(line, file=sys.stderr if self.args.output in output.FOR_PROGRAMS else sys.stdout, flush=True)
+            say(
+                BY_SYNTAX(line),
+                file=sys.stderr if self.args.output in output.FOR_PROGRAMS else sys.stdout,
+                flush=True,
+            )
 
     def finish(self, outcome: Outcome, lines: list[str], has_report: bool = True) -> int:
         """Write the files, print the lines and what they leave out of the outcome, and return the exit status."""
         outcome.elections = elections.during(self._home, outcome.began, outcome.seconds)
         outcome.first_term = elections.before(self._home, outcome.began)
+        outcome = masked(outcome, BY_SYNTAX)
         if has_report:
-            self._report.write_text(report.page(outcome), encoding="utf-8", errors="replace")
+            files.write(self._report, report.page(outcome))
         if self._junit:
-            self._junit.write_text(junit.document(outcome), encoding="utf-8", errors="replace")
+            files.write(self._junit, junit.document(outcome))
         reported = {summary.sentence(each) for each in outcome.evidence}
         places = {"report": has_report and self._report, "history": self.history, "replay": outcome.replay}
-        lines = [*lines, *(each for each in outcome.findings() if each not in reported)]
+        lines = [*map(BY_SYNTAX, lines), *(each for each in outcome.findings() if each not in reported)]
         lines += [f"{name}: {place}" for name, place in places.items() if place]
         document = {
             "status": outcome.status,

@@ -1,5 +1,6 @@
 """`balsa export DIR`: write a cluster's diagnostic data into a directory, for a later review. Objects and events
-are left out while no API server answers. Secrets are always left out, and everything else is masked."""
+are left out while no API server answers. Secrets are always left out. Objects have only the values of chosen
+fields unless the user asks for all, and everything is masked."""
 
 from __future__ import annotations
 
@@ -31,7 +32,9 @@ from balsa_launcher.state import layout, spec_file
 from balsa_node.agent import ended_logs
 from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.evidence import exported_secrets
+from balsa_tools.evidence.mask import BY_SYNTAX
 from balsa_tools.evidence.masked_objects import ObjectMask
+from balsa_tools.evidence.withheld import Withholder
 from balsa_tools.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
 from balsa_tools.past import journals, server
 
@@ -39,6 +42,7 @@ POD_LOGS = ("logs/pods", "logs/ended")
 EVENTS = "events.txt"
 CONTENTS = ".exported"  # the files that were written, one a line
 _SECRETS = "secrets"
+_KEY_BYTES = 16
 METRICS = "metrics.k8s.io"
 LEFT_OUT = ("events.k8s.io",)  # this group serves the core group's events again
 
@@ -46,6 +50,12 @@ LEFT_OUT = ("events.k8s.io",)  # this group serves the core group's events again
 def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "directory", type=Path, metavar="DIR", help="output directory, which may already exist"
+    )
+    parser.add_argument(
+        "--with-values",
+        action="store_true",
+        help="also include literal variables, arguments, annotations and the data of ConfigMaps and custom "
+        "resources, which may hold passwords; Secrets are never included",
     )
 
 
@@ -55,7 +65,7 @@ def run(args: Namespace) -> int:
         note = "note: this exports logs; kind's `export kubeconfig` is `balsa kubeconfig --merge`"
         say(note, file=sys.stderr)
     with Progress(sys.stdout, time.monotonic(), as_typed).during("exporting"):
-        complaint = export(home, args.directory)
+        complaint = export(home, args.directory, with_values=args.with_values)
     if complaint:
         raise ClusterError(
             f"wrote logs and the journal to {args.directory}, but not all objects: {complaint}"
@@ -65,7 +75,7 @@ def run(args: Namespace) -> int:
     return 0
 
 
-def export(home: Home, directory: Path) -> str:
+def export(home: Home, directory: Path, *, with_values: bool = False) -> str:
     """Write a cluster's logs, processes, journal and objects into a directory, in place of an earlier export.
     Return why objects are missing, or "". Raises ClusterError.
     """
@@ -87,16 +97,16 @@ def export(home: Home, directory: Path) -> str:
                 print(path.relative_to(directory), file=contents)
                 return path
 
-            return _write(home, directory, note)
+            return _write(home, directory, note, None if with_values else Withholder(os.urandom(_KEY_BYTES)))
     except (OSError, shutil.Error) as error:
         raise ClusterError(f"cannot write to {directory}: {error}") from error
     finally:
         os.umask(previous_umask)
 
 
-def _write(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
+def _write(home: Home, directory: Path, note: Callable[[Path], Path], withholder: Withholder | None) -> str:
     """Write the files of an export, and return why objects are missing, or "". Raises OSError."""
-    _write_json(note(directory / "processes.json"), crash_loop.rows(home))
+    _write_json(note(directory / "processes.json"), list(_processes(home, withholder)))
     if spec_file.is_store_only(home):
         _copy_logs(home.logs, directory / EXPORTED_PROCESSES, ObjectMask(()).process_log, note)
         return ""
@@ -108,6 +118,10 @@ def _write(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
     values, has_all_secrets = exported_secrets.of_journal(home)
     values.update(exported_secrets.of_objects(obj for found in lists.values() for obj in _objects(found)))
     mask = ObjectMask(values)
+
+    def exported(obj: meta.Object) -> meta.Object:
+        return mask.object(withholder.object(obj) if withholder else obj)
+
     _copy_logs(home.logs, directory / EXPORTED_PROCESSES, mask.process_log, note)
     if lists.pop(_SECRETS, None) is not None or has_all_secrets:
         for logs in (node / name for node in home.nodes.glob("*/") for name in POD_LOGS):
@@ -116,10 +130,16 @@ def _write(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
         complaints.append(
             "the pods' logs are left out, because the Secrets that they might reveal cannot be read"
         )
-    journals.copy(home, Home(directory).journal, mask.object)
+    journals.copy(home, Home(directory).journal, exported)
     if lists:
-        _write_objects({name: _masked(found, mask) for name, found in lists.items()}, directory, note)
+        _write_objects({name: _changed(found, exported) for name, found in lists.items()}, directory, note)
     return "; ".join(complaints)
+
+
+def _processes(home: Home, withholder: Withholder | None) -> Iterator[dict[str, Any]]:
+    for row in crash_loop.rows(home):
+        argv = row.get("argv", [])
+        yield {**row, "argv": withholder.arguments(argv) if withholder else list(map(BY_SYNTAX, argv))}
 
 
 def _remove_previous(directory: Path) -> None:
@@ -157,8 +177,8 @@ def _objects(found: dict[str, Any]) -> Iterator[dict[str, Any]]:
     return (kind | item for item in found["items"] or ())
 
 
-def _masked(found: dict[str, Any], mask: ObjectMask) -> dict[str, Any]:
-    return found | {"items": list(map(mask.object, _objects(found)))}
+def _changed(found: dict[str, Any], change: Callable[[meta.Object], meta.Object]) -> dict[str, Any]:
+    return found | {"items": list(map(change, _objects(found)))}
 
 
 def _write_objects(lists: dict[str, Any], directory: Path, note: Callable[[Path], Path]) -> None:

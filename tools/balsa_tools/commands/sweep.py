@@ -36,10 +36,11 @@ from balsa_tools.commands import up as up_command
 from balsa_tools.commands.hints import as_typed, say
 from balsa_tools.report import files
 from balsa_tools.report.markup import printable
-from balsa_tools.sweep import faults, records, report, scenarios, stage, text
+from balsa_tools.sweep import faults, masking, records, report, scenarios, stage, text
 from balsa_tools.sweep.catalog import KINDS
 from balsa_tools.sweep.fields import Ignored
 from balsa_tools.sweep.invariants import Invariant
+from balsa_tools.sweep.observer import Observer
 from balsa_tools.sweep.outcome import NOT_RUN, UNCONFIRMED, Outcome
 from balsa_tools.sweep.scenarios import Step
 from balsa_tools.sweep.settings import BadPlan, Settings
@@ -212,19 +213,24 @@ def _run_sweep_command(args: Namespace) -> int:
     settings = dataclasses.replace(settings, made_before=records.made_before(state) if state else ())
     outcome = Outcome(time.time(), settings.operator, may_be_incomplete=args.allow_incomplete)
     outcome.accepted = records.accepted(args.accept) if args.accept else []
+    observers: list[Observer] = []
     try:
-        _sweep_on_new_clusters(args, settings, setup, steps, outcome)
+        _sweep_on_new_clusters(args, settings, setup, steps, outcome, observers)
     except KeyboardInterrupt:
         outcome.is_interrupted = True
         if not outcome.runs:
             raise
     except (ClusterError, StoreError) as error:
         outcome.problem = str(error)
+        failure = BadPlan if isinstance(error, BadPlan) else ClusterError
+        if (message := masking.mask_of(observers)(outcome.problem)) != outcome.problem:
+            raise failure(message) from None
         raise
     finally:  # the report of an earlier sweep must not pass for this one's
         outcome.seconds = round(time.time() - outcome.began, 1)
-        for path, write in writers.items():
-            path.write_text(write(outcome), encoding="utf-8")
+        outcome = masking.for_output(outcome, observers)
+        for path, render in writers.items():
+            files.write(path, render(outcome))
     _print_outcome(args, outcome, list(writers))
     if state:
         _note_made(state, settings, outcome)
@@ -232,8 +238,14 @@ def _run_sweep_command(args: Namespace) -> int:
 
 
 def _sweep_on_new_clusters(
-    args: Namespace, settings: Settings, setup: Sequence[Manifest], steps: Sequence[Step], outcome: Outcome
+    args: Namespace,
+    settings: Settings,
+    setup: Sequence[Manifest],
+    steps: Sequence[Step],
+    outcome: Outcome,
+    observers: list[Observer],
 ) -> None:
+    """Fill the outcome, and add each cluster's observer to `observers`. Both stay valid if this raises."""
     usual = {**ONE_OF_EACH, **SIMULATED_NODES, **({"nodes": 1} if settings.deployment else {})}
     fork.become_subreaper()
     try:
@@ -242,7 +254,7 @@ def _sweep_on_new_clusters(
                 stack.enter_context(run_command.temporary_cluster(args, usual)) for _ in range(args.jobs)
             ]
             with launch.interrupted_by_signals():
-                uvloop.run(_prepare_stages_and_sweep(clusters, settings, setup, steps, outcome))
+                uvloop.run(_prepare_stages_and_sweep(clusters, settings, setup, steps, outcome, observers))
     finally:
         process_table.kill_descendants(os.getpid())
 
@@ -297,6 +309,7 @@ async def _prepare_stages_and_sweep(
     setup: Sequence[Manifest],
     steps: Sequence[Step],
     outcome: Outcome,
+    observers: list[Observer],
 ) -> None:
     logging.disable(logging.WARNING)  # silence the warnings about connections that the faults break
     # A thread waits for each instance of the operator, and for each step.
@@ -313,6 +326,7 @@ async def _prepare_stages_and_sweep(
     try:
         async with AsyncExitStack() as stack:
             stages = [stage.Stage(home, settings, steps, stack) for home, _ in clusters]
+            observers += [prepared.observer for prepared in stages]
             await asyncio.gather(
                 *(
                     each.prepare({**variables, IN_A_SWEEP: "1"}, setup)

@@ -21,7 +21,7 @@ from balsa_launcher.state import spec_file
 from balsa_node.network import listening
 from balsa_tools import object_names
 from balsa_tools.commands.hints import as_typed, say
-from balsa_tools.evidence import explained, mask
+from balsa_tools.evidence import explained, mask, masked_cause
 from balsa_tools.evidence.gather import Witness
 from balsa_tools.log_view import attempts
 from balsa_tools.past import history_text, source
@@ -85,6 +85,8 @@ def _answer(args: Namespace) -> int:
         cause = state.ask(
             partial(explained.with_evidence, client, world, cause, fails_on_logs=args.fail_on_logs)
         )
+    else:  # The Secrets of a past state may be unknown.
+        cause = masked_cause.masked(mask.BY_SYNTAX, world, cause)
     return _print_cause(args, cause, world.complaints, is_masked=world.is_present)
 
 

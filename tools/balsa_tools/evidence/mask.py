@@ -1,4 +1,4 @@
-"""Masks Secrets in the text that `balsa why`, `chaos` and `up` quote. Pure.
+"""Masks Secrets and credentials in all output that Balsa quotes in a diagnosis, a report or an export. Pure.
 
 A text is masked whole, before it is cut or escaped, so every output format gets the same result. Encoders differ
 in which characters they escape. So the text is unescaped in each usual way, and a match in the result is traced
@@ -31,12 +31,24 @@ _TOKEN = re.compile(rb"[\w+/-]{%d,}" % _PIECE_BYTES)
 _WORDS = re.compile(rb"[a-z_/-]+|[A-Z_-]+")
 _NAME = re.compile(rb"[a-z0-9.:/-]{1,63}")
 _KEY = rb"(?i)(?:password|passwd|token|api[_-]?key|(?:client|access)[_-]?(?:secret|key))"
+# A name that ends in one of these says that its value is a credential.
+_SURE_KEY = (
+    rb"(?:passw(?:or)?d|passphrase|[_.-](?:pass|pwd|secret|token)"
+    rb"|(?:api|access|secret|private)[_-]?key|(?:client|access)(?:secret|token))"
+)
+_ANY_KEY = rb"(?:" + _SURE_KEY + rb"|secret|token)"
+_QUOTED = rb"""(?:"((?:\\.|[^"\\\n])+)|'([^'\n]+))"""
 _CREDENTIALS = (
     re.compile(rb"(?i)authorization\W{1,6}(?:basic|bearer|token) +([\w.~+/=-]+)"),
-    re.compile(_KEY + rb'(?:": ?|=)"((?:\\.|[^"\\])+)'),
-    re.compile(_KEY + rb"""=([^\s"'&\\]+)"""),
+    re.compile(rb"(?i)" + _ANY_KEY + rb"""(?:["']? ?[:=] ?)""" + _QUOTED),
+    re.compile(rb"(?i)" + _ANY_KEY + rb"""(?:=| = )([^\s"'&\\]+)"""),
+    # After a slash, the name is that of an object, as in `secret/db-password: not found`.
+    re.compile(rb"(?i)(?<![\w./-])[\w.-]{0,60}?" + _SURE_KEY + rb""": +([^\s"']+)"""),
+    # These words also occur in sentences, as in `failed to fetch token: not found`.
+    re.compile(rb"""(?im)^[ \t]*(?:secret|token): +([^\s"']+)"""),
+    re.compile(rb"""(?i)(?:secret|token): +((?=[^\s"']{0,200}\d)[^\s"']{6,})"""),
 )
-_WORDS_OF_CREDENTIALS = (b"authorization", b"passw", b"token", b"key", b"secret")
+_WORDS_OF_CREDENTIALS = (b"authorization", b"pass", b"pwd", b"token", b"key", b"secret")
 # These credentials show by their form alone: a JSON Web Token, such as a service account's, and a private key.
 _SELF_EVIDENT = (
     re.compile(rb"(eyJ(?<![\w-]eyJ)[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)"),
@@ -102,7 +114,7 @@ class Mask:
                 yield at, at + len(form)
         has_word = any(map(data.lower().__contains__, _WORDS_OF_CREDENTIALS))
         patterns = (*_SELF_EVIDENT, *(_CREDENTIALS if has_word else ()))
-        yield from (found.span(1) for each in patterns for found in each.finditer(data))
+        yield from (found.span(found.lastindex or 0) for each in patterns for found in each.finditer(data))
         for pattern, decode in _ESCAPES if layers else ():
             if pattern.search(data):
                 plain, origin = _unescaped(data, pattern, decode)
@@ -145,7 +157,7 @@ def _parts(value: bytes) -> Iterator[bytes]:
 
 def _credentials_in(text: bytes) -> Iterator[bytes]:
     """Yield the credentials in a URL or a configuration file."""
-    return (found for pattern in _WITHIN_A_VALUE for found in pattern.findall(text))
+    return (found[found.lastindex or 0] for pattern in _WITHIN_A_VALUE for found in pattern.finditer(text))
 
 
 def _encodings(value: bytes) -> Iterator[bytes]:
@@ -199,3 +211,5 @@ _ESCAPES: tuple[tuple[re.Pattern[bytes], Callable[[bytes], bytes]], ...] = (
     (re.compile(rb"&#?\w{1,8};"), lambda escape: html.unescape(escape.decode()).encode()),
     (re.compile(rb"\x1b\[[0-9;]*m"), lambda _: b""),
 )
+# This mask is for output that involves no Secrets, or whose Secrets were masked when it was read.
+BY_SYNTAX = Mask()

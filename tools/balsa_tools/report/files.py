@@ -1,9 +1,11 @@
-"""Choose where a result is written, without replacing a file that is the user's."""
+"""Writes results that only the user can read, and never in place of a file that is the user's own."""
 
 from __future__ import annotations
 
 import os
 import re
+import stat
+from contextlib import suppress
 from pathlib import Path
 
 from balsa_launcher.errors import ClusterError
@@ -11,6 +13,7 @@ from balsa_launcher.errors import ClusterError
 REPORT_MARK = re.compile(r"<!doctype html>.* · balsa [\w-]+</title>".encode(), re.DOTALL)  # in every release
 HEAD_BYTES = 4096
 MAX_NUMBER = 100
+_MODE = 0o600
 
 
 def place(wanted: Path, mark: re.Pattern[bytes] = REPORT_MARK) -> Path:
@@ -24,6 +27,16 @@ def place(wanted: Path, mark: re.Pattern[bytes] = REPORT_MARK) -> Path:
                     return path
                 break
     raise ClusterError(f"nothing can be written to {wanted}")
+
+
+def write(path: Path, content: str | bytes) -> None:
+    """Write a result that only its owner can read, also in place of an earlier one. Raises OSError."""
+    with open(path, "wb", opener=lambda name, flags: os.open(name, flags, _MODE)) as file:
+        found = os.fstat(file.fileno())
+        if stat.S_ISREG(found.st_mode) and found.st_uid == os.geteuid():  # It may be a pipe or a device.
+            with suppress(PermissionError):  # Some file systems have no modes.
+                os.fchmod(file.fileno(), _MODE)
+        file.write(content.encode(errors="replace") if isinstance(content, str) else content)
 
 
 def kept(wanted: Path, path: Path) -> str:

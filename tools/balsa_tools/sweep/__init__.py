@@ -17,5 +17,5 @@ comparing   fields and choices (make objects comparable), baseline and baseline_
             operator has missed changes)
 all runs    sweep (schedules them), stage (one temporary cluster), records (files kept between sweeps)
 results     outcome, mistakes (the write behind a difference), rights (unused RBAC permissions), text, report (HTML
-            and JUnit)
+            and JUnit), masking (keeps secrets out of all of them)
 """

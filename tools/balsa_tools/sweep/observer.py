@@ -16,11 +16,13 @@ from balsa_control_plane.apiserver.storage import codec, keys
 from balsa_store.client import pages
 from balsa_store.client.client import StoreClient
 from balsa_store.client.types import Compare, KeyValue, Op
+from balsa_tools.evidence.mask import values_of
 from balsa_tools.snapshots import plan
 from balsa_tools.sweep.baseline import State
 from balsa_tools.sweep.names import Place, Resource
 from balsa_tools.sweep.writes import NOISE
 
+MAX_SECRET_VALUES = 20_000  # With more, quoted output is withheld.
 EVERYTHING = b"\0"
 _SKIPPED_TIME = Place(("", "configmaps"), skipped_time.NAMESPACE, skipped_time.NAME)  # differs in every run
 
@@ -36,6 +38,7 @@ class Observer:
         self.kinds: dict[Resource, str] = {}
         self.deleted_uids: set[str] = set()  # the objects that were deleted in this run
         self.listener: Listener | None = None
+        self.secret_values: set[bytes] = set()  # of all Secrets that were seen, up to a little over the bound
         self._store = store
         self._objects: dict[Place, Object] = {}
         self._creations: Counter[Place] = Counter()
@@ -114,6 +117,8 @@ class Observer:
             with suppress(codec.Undecodable):
                 obj = self._objects[place] = codec.decode_stored(kv.value, kv.mod_revision)
                 self.kinds[place.resource] = obj["kind"]
+                if obj["kind"] == "Secret" and len(self.secret_values) <= MAX_SECRET_VALUES:
+                    self.secret_values |= values_of([obj])
                 self._creations[place] += kv.version == 1 and not self._is_garbage(obj)
         if self.listener is not None and (before or place in self._objects):
             self.listener(place, before, self._objects.get(place), self._objects.values())

@@ -54,11 +54,14 @@ from balsa_tools.commands import selection
 from balsa_tools.commands.bench import terminal
 from balsa_tools.commands.bench.rounds import Rounds
 from balsa_tools.commands.hints import as_typed, say
+from balsa_tools.evidence.mask import BY_SYNTAX
+from balsa_tools.evidence.masked_result import masked
 from balsa_tools.report import files
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
 PROGRESS_INTERVAL_S, FRAME_CHARS = terminal.PROGRESS_INTERVAL_S, terminal.FRAME_CHARS
 LOG_INTERVAL_S = 20.0  # between two lines of progress where there is no terminal
+_COMMAND_FIELDS = ("command",)  # It repeats the run, and `_command_line` has removed its password.
 _THIS_RUN = "this run"
 SPARE_FILES = 100
 NEEDS = {
@@ -118,6 +121,7 @@ def measure(args: Namespace) -> int:
     if target and args.repeat == 1 and len(baselines) < 2 and args.max_regression is None and not has_repeats:
         return _measure_once(args, settings, target, outcome, baseline, paths)
     Rounds(settings, outcome, target, etcd).measure(variants.in_turns(varied, args.repeat))
+    outcome = masked(outcome, BY_SYNTAX, _COMMAND_FIELDS)
     return _conclude(args, baselines | {_THIS_RUN: outcome}, paths, outcome)
 
 
@@ -184,6 +188,7 @@ def _measure_once(
         screen.show(measured)
 
     uvloop.run(screen.follow(Run(target, settings, outcome, show)))
+    outcome = masked(outcome, BY_SYNTAX, _COMMAND_FIELDS)
     screen.say(*text.ending(outcome))
     if args.output in output.FOR_PROGRAMS:
         output.print_document(msgspec.to_builtins(outcome), args.output)
@@ -221,20 +226,20 @@ class _Paths:
     def write(self, measured: Outcome | None, rows: Sequence[Row], page: Callable[[], str]) -> Iterator[str]:
         """Write each file, and yield the line that says so."""
         if self._save and measured and measured.results:
-            self._save.write_bytes(result.encode(measured))
+            files.write(self._save, result.encode(measured))
             yield f"saved: {self._save}"
         if self._csv:
-            self._csv.write_text(comparison_views.as_csv(rows), encoding="utf-8", errors="replace")
+            files.write(self._csv, comparison_views.as_csv(rows))
             yield f"CSV: {self._csv}"
         if self._report:
-            self._report.write_text(page(), encoding="utf-8", errors="replace")
+            files.write(self._report, page())
             yield f"report: {self._report}"
 
 
 def _say(out: TextIO, *lines: str) -> None:
     if lines:
         with suppress(OSError):  # the output is closed, but the cleanup must still run
-            say(*lines, sep="\n", file=out, flush=True)
+            say(*map(BY_SYNTAX, lines), sep="\n", file=out, flush=True)
 
 
 class _Screen:
