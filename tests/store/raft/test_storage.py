@@ -148,7 +148,8 @@ def without_identity(disk):
 
 
 def add_snapshot(disk, index, term):
-    SnapshotStore(disk, MEMBER / "snap").write(SnapshotMeta(index, term, Membership({}))).finish()
+    members = Membership.initial(CONFIG.initial_members, CONFIG.cluster_token)
+    SnapshotStore(disk, MEMBER / "snap").write(SnapshotMeta(index, term, members)).finish()
 
 
 @pytest.mark.parametrize(("index", "term", "end"), [(3, 1, (1, 4)), (3, 2, (2, 3)), (9, 1, (1, 9))])
