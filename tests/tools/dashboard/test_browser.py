@@ -95,7 +95,8 @@ TABLES = {
         const table = new Table("T", "", { Id: ({ id }) => id });
         window.fill = (ids) => table.show({ rows: [...ids].map((id) => ({ id })) });""",
     "a grid": """const { Grid } = await import("/grid.js");
-        const table = new Grid({ columns: [{ title: "Id", width: "1fr", text: (_, id) => id, key: ({ at }) => at }] });
+        const columns = [{ title: "Id", width: "1fr", text: (_, id) => id, key: ({ at }) => at }];
+        const table = new Grid({ columns });
         table.node.style.height = "400px";
         window.fill = (ids) => table.reset(new Map([...ids].map((id, at) => [id, { name: id, at }])));""",
 }

@@ -35,6 +35,7 @@ async def read(store: StoreClient, kubernetes_prefix: str) -> Row:
         "leases": _table(leases, _lease),
         "failures": reading.failures | view.failures,
         "isTruncated": view.is_truncated,
+        "isLeaderless": view.is_leaderless,
     }
 
 

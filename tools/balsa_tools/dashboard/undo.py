@@ -29,15 +29,15 @@ def _rebased(opened: Any, edited: Any, present: Any, path: str) -> Any:
         return present
     versions = (opened, edited, present)
     if all(isinstance(version, dict) for version in versions):
-        fields = {
-            name: _rebased(*(it.get(name, _ABSENT) for it in versions), f"{path}.{name}" if path else name)
-            for name in present | opened | edited
-        }
+        fields = {}
+        for name in present | opened | edited:
+            old, new, now = (version.get(name, _ABSENT) for version in versions)
+            fields[name] = _rebased(old, new, now, f"{path}.{name}" if path else name)
         return {name: value for name, value in fields.items() if value is not _ABSENT}
     if not is_equal(opened, present):
         raise ClusterError(f"conflict: somebody else has changed {path} too, so nothing was written")
     if isinstance(opened, list) and isinstance(edited, list) and len(opened) == len(edited):
-        return [_rebased(*entries, path) for entries in zip(*versions, strict=True)]
+        return [_rebased(old, new, now, path) for old, new, now in zip(opened, edited, present, strict=True)]
     return edited
 
 
@@ -92,9 +92,9 @@ def _keeps_order(before: Object, after: Object) -> bool:
 
 
 def rolled_back(workload: Object, revisions: Sequence[Object]) -> Object:
-    """Return a workload as `kubectl rollout undo` leaves it: with the pod template of its second newest revision, and
-    for a Deployment also with that revision's annotations. `revisions` are the ReplicaSets or ControllerRevisions of
-    its namespace. Raises ClusterError."""
+    """Return a workload as `kubectl rollout undo` leaves it: with the pod template of its second newest revision,
+    and for a Deployment also with that revision's annotations. `revisions` are the ReplicaSets or
+    ControllerRevisions of its namespace. Raises ClusterError."""
     require_unpaused(workload)
     own = [each for each in revisions if (meta.controller_of(each) or {}).get("uid") == meta.uid_of(workload)]
     if len(own) < 2:

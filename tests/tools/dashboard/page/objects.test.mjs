@@ -86,7 +86,7 @@ test("colouring YAML loses nothing, and takes no line of a script for a key", ()
 
 test("a Secret's values are hidden, also where kubectl repeats them", () => {
   const annotations = { "kubectl.kubernetes.io/last-applied-configuration": '{"stringData":{"password":"hunter2"}}' };
-  const shown = yaml(withoutValues({ metadata: { annotations }, data: { password: "aHVudGVyMg==" } }));
+  const shown = yaml(withoutValues({ metadata: { annotations: { ...annotations, "kapp.k14s.io/original": "aHVudGVyMg==" } }, data: { password: "aHVudGVyMg==" } }));
   assert.match(shown, /password/);
   assert.doesNotMatch(shown, /hunter2|aHVudGVy/);
 });

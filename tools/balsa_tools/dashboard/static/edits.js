@@ -4,7 +4,7 @@ import { post } from "./connection.js";
 import { announce, element, setText } from "./dom.js";
 import { difference } from "./panel/history.js";
 
-const EFFECTS = { create: "The object is created again, as it was.", delete: "The object is deleted, with all that it owns." };
+const EFFECTS = { create: "The object is created again, as it was.", delete: "The object is deleted, with all that it owns. The data of volumes that go with it cannot be restored." };
 const DONE_MS = 20_000; // so long a change can be undone from its notice
 
 /** `asked`: { verb, … } for the server. `title` names the change. Returns whether it was written. Throws if it is refused at once. */

@@ -1,11 +1,12 @@
 // Secrets without their values. Pure.
 
 const HIDDEN = "(hidden)";
-const APPLIED = "kubectl.kubernetes.io/last-applied-configuration"; // it repeats the values
 
+/** The annotations are hidden too, because kubectl, kapp and other tools repeat the values in them. */
 export function withoutValues(secret) {
   const copy = structuredClone(secret);
-  for (const key of Object.keys(copy.data ?? {})) copy.data[key] = HIDDEN;
-  if (copy.metadata.annotations?.[APPLIED]) copy.metadata.annotations[APPLIED] = HIDDEN;
+  for (const values of [copy.data ?? {}, copy.metadata.annotations ?? {}]) {
+    for (const key of Object.keys(values)) values[key] = HIDDEN;
+  }
   return copy;
 }

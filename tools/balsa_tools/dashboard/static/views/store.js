@@ -75,6 +75,7 @@ export class StoreView {
     for (const table of Object.values(this.tables)) table.node.hidden = Boolean(found.error);
     if (found.error) return setText(this.problem, found.error.message);
     const missing = missingClients(found.failures);
+    if (found.isLeaderless) missing.push("No member that answers has a leader, so locks and leases may be out of date.");
     setText(this.problem, [...missing, ...(found.isTruncated ? ["A member has more clients, watches or leases than it lists."] : [])].join(" "));
     for (const [name, table] of Object.entries(this.tables)) table.show(found[name]);
   }
