@@ -127,6 +127,14 @@ class Listener(TypedDict):
     namespace: str
 
 
+class Vacate(TypedDict):
+    """Close the machine's listeners at an address that no running process claims. None stands for all ports."""
+
+    op: Literal["vacate"]
+    address: str
+    port: int | None
+
+
 class Handover(TypedDict):
     op: Literal["handover"]
     pid: int
@@ -146,7 +154,7 @@ class Stop(TypedDict):
     now: NotRequired[bool]
 
 
-_Command = Use | Follow | Change | Freezing | Upgrade | Stop  # these requests have an empty answer
+_Command = Use | Follow | Change | Freezing | Vacate | Upgrade | Stop  # these requests have an empty answer
 Request = GetStatus | GetPending | Renew | Signal | Start | Inject | Faults | Listener | Handover | _Command
 
 

@@ -161,6 +161,15 @@ def test_a_loaded_image_reaches_the_others_and_why_shows_its_last_words(lan: Lan
     first.kubectl("delete", "pod", "shop", "--wait=false")
 
 
+def test_up_waits_until_joined_machines_have_closed_an_access(lan: Lan) -> None:
+    first = lan.hosts[0]
+    for flag, expected in (("--loopback-ports=5432", "on 5432-5432"), ("--reset=loopback-ports", "on")):
+        first.balsa("up", flag)
+        for node in NODES:
+            found = first.kubectl("get", f"--raw=/api/v1/nodes/{node}/proxy/keptAccess")
+            assert json.loads(found)["egress"] == expected
+
+
 def test_a_join_that_cannot_work_names_the_cause_and_leaves_nothing(lan: Lan) -> None:
     first, new = lan.hosts[0], lan.add()
     _, server, _, token, _, pinned = lan.invitation

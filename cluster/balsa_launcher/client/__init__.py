@@ -81,6 +81,10 @@ class ClusterClient:
         for the failure."""
         return self._get_json_or_reason(url, self.store_context)
 
+    def of_process(self, name: str, path: str) -> tuple[Any, str]:
+        """GET a path from a process of this machine, and return what `api` would."""
+        return self._get_json_or_reason(f"https://127.0.0.1:{self.spec.ports[name]}{path}", self.api_context)
+
     def not_ready(self, port: int, path: str = "/readyz") -> str:
         """GET the health path of the local process at this port, and return why it is not ready, or "" if it
         is."""

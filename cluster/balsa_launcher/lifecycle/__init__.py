@@ -8,6 +8,7 @@ etcd         check an existing etcd, and mark the cluster's keys in it; `store_m
 compaction   who may compact an existing etcd
 removed_settings  reset or name the settings that a cluster file no longer has
 kept_access  name the pods that keep an access which was closed; `closed_ports` closes this machine's ports
+joined_egress  wait until joined machines have new limits of outbound connections
 egress_limits  refuse or name the limits on connections that the cluster's network cannot enforce
 own_data     read the user's own keys (`own_keys`), leases, users and roles; `own_data_move` writes them to an etcd
 moved_keys   refuse a move into an etcd that has other values, or keys that were deleted since an earlier move

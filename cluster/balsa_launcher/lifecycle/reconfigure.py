@@ -16,7 +16,7 @@ from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.components import machine_agent, node, plan
 from balsa_launcher.errors import ClusterError, NotRunning, StoreRefuses
 from balsa_launcher.home import Home
-from balsa_launcher.lifecycle import changes, flag_check, pod_credentials, rollout
+from balsa_launcher.lifecycle import changes, closed_ports, flag_check, pod_credentials, rollout
 from balsa_launcher.lifecycle.changes import ChangeRequest
 from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.state import pki, ports, spec_file
@@ -169,6 +169,7 @@ def change_running(
         with contextlib.suppress(ClusterError):
             _write_and_roll(home, spec, began, progress)
         raise
+    closed_ports.close(home, spec, changed)
 
 
 def may_have_machines(home: Home, spec: ClusterSpec) -> bool:

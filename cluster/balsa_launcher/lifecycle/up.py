@@ -42,6 +42,7 @@ from balsa_launcher.lifecycle import (
     declared,
     egress_limits,
     flag_check,
+    kept_access,
     launch,
     node_sizes,
     obstacles,
@@ -106,8 +107,10 @@ def up(
         instances.restore(home)
         adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
         _check_change(home, request)
-        if (stored := spec_file.load(home)) is not None and not stored.etcd_servers:
-            finder.ensure(home)  # An upgrade restarts the members, and their clients then connect again.
+        if (stored := spec_file.load(home)) is not None:
+            kept_access.remember(home, stored)
+            if not stored.etcd_servers:
+                finder.ensure(home)  # An upgrade restarts the members, and their clients then connect again.
         try:
             upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         except StoreRefuses:

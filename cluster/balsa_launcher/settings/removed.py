@@ -24,6 +24,10 @@ def _unless_false(value: str) -> bool:
     return value.lower() not in ("false", "f", "0", "no", "off")
 
 
+def _if_false(value: str) -> bool:
+    return not _unless_false(value)
+
+
 # The extra flags that admit more clients, or allow pods more. Each has a test of its value. A flag that can also
 # restrict access, such as --authorization-config, is left out: its default might be more open.
 _OPENING_FLAGS: dict[str, Callable[[str], bool]] = {
@@ -32,12 +36,22 @@ _OPENING_FLAGS: dict[str, Callable[[str], bool]] = {
     "--authentication-token-webhook-config-file": _always,
     "--authorization-mode": lambda modes: "AlwaysAllow" in modes or "Webhook" in modes,
     "--bind-address": lambda address: not address.startswith("127."),
+    "--client-ca-file": _always,
+    "--client-cert-auth": _if_false,
+    "--cors": _always,
     "--disable-admission-plugins": _always,
     "--enable-bootstrap-token-auth": _unless_false,
+    "--external-ip": _always,
     "--external-ips": _always,
+    "--guest-ca-file": _always,
+    "--listen-client-http-urls": _always,
+    "--listen-client-urls": _always,
     "--listen-metrics-urls": _always,
+    "--peer-client-cert-auth": _if_false,
     "--profiling": _unless_false,
+    "--requestheader-client-ca-file": _always,
     "--token-auth-file": _always,
+    "--trusted-ca-file": _always,
 }
 _OPENING_FAMILIES = ("--oidc-", "--authorization-webhook-")  # The flags of a family need each other.
 

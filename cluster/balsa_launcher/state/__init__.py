@@ -8,6 +8,7 @@ urls         the URLs at which this machine reaches Ingresses and Services
 catalog      all clusters of this user
 project      the balsa.yaml that a cluster was made from
 file_settings  the settings that each cluster file gave
+pod_access     what pods were allowed, and which of them have kept it
 project_link  the link from a project's folder to its state in the user's data directory
 git          the .gitignore that hides the directory
 layout       which files are Balsa's, so that no others are deleted

@@ -68,6 +68,8 @@ class AnsweringSupervisor(ReplacingSupervisor):
                 return self.listeners.listen(request, self.children)
             case "release":
                 return self.listeners.release(request, self.children)
+            case "vacate":
+                self.listeners.vacate(request, self.children)
             case "handover":
                 return self.listeners.handover(request, self.children)
             case "upgrade":

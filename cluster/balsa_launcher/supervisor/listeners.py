@@ -3,6 +3,7 @@ and the ingress controller's ports. balsa_node/network/held_sockets.py is the ot
 
     listen    → {"descriptors": [the socket]}, bound by us, or {"errno": 98}. All who ask get the same socket.
     release   → {}. The socket is closed when no process claims it.
+    vacate    → {}. From `balsa up`, for an address that the user has closed: no successor is waited for.
     handover  → {"descriptors": [a socket pair]}, in which a process leaves its connections for its successor.
 
 The claims of a process that has ended stay until its successor has run for STALE_S, or another process releases the
@@ -64,6 +65,15 @@ class Listeners:
             held.claims = {name: pid for name, pid in held.claims.items() if pid in others}
             self._close_unclaimed()
         return {}
+
+    def vacate(self, request: control.Vacate, children: Mapping[str, Child]) -> None:
+        """Close the machine's listening sockets at an address, except those that a running process claims."""
+        running = {child.pid for child in children.values()}
+        for endpoint, held in self.held.items():
+            is_meant = endpoint.address == request["address"] and request["port"] in (None, endpoint.port)
+            if is_meant and not endpoint.namespace:
+                held.claims = {name: pid for name, pid in held.claims.items() if pid in running}
+        self._close_unclaimed()
 
     def handover(self, request: control.Handover, children: Mapping[str, Child]) -> control.Message:
         """Give a child the socket pair through which it hands connections to its successor."""

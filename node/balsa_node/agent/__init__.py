@@ -4,7 +4,7 @@ the process       main, flags, options, parts, errors, times; agent wires it, wi
 the Node          node_object, own_node, node_status (with its Lease), machine, node_size, node_limits,
                   chaos_cordon; eviction/
 all pods          manager, static_pods, admission, path_names, sysctls, unsupported (fields), not_isolated
-                  (what needs namespaces), node_shutdown
+                  (what needs namespaces), node_shutdown, kept_access (what outlasts a setting)
 one pod           pod_worker runs the loop: pod_observer builds a view, pod_state decides, and pod_ground (volumes
                   and sandbox), start_queue, starter and stopper act. Their rules: pod_spec, restart, rounds
                   (restart rules), termination, outcome

@@ -11,6 +11,7 @@ import socket
 import ssl
 from collections.abc import Coroutine
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from balsa_base.program import logs
@@ -21,9 +22,10 @@ from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.events import EventRecorder
 from balsa_control_plane.client.informer import InformerFactory
 from balsa_control_plane.client.skip_follower import SkipFollower
-from balsa_node.agent import chaos_cordon, configz, image_pulls, machine, metrics
+from balsa_node.agent import chaos_cordon, configz, image_pulls, kept_access, machine, metrics
 from balsa_node.agent.access import Access
 from balsa_node.agent.confinement import SeccompProfiles
+from balsa_node.agent.errors import VolumeError
 from balsa_node.agent.eviction.manager import EvictionManager
 from balsa_node.agent.eviction.ranking import check_admission
 from balsa_node.agent.handlers import Handlers
@@ -46,10 +48,11 @@ from balsa_node.agent.stats_provider import StatsProvider
 from balsa_node.agent.status_manager import StatusManager
 from balsa_node.agent.storage import Storage
 from balsa_node.agent.view import Host
-from balsa_node.agent.volumes import csi
+from balsa_node.agent.volumes import claims_folder, csi
 from balsa_node.agent.volumes.refresher import Refresher
+from balsa_node.agent.volumes.withdrawn_paths import WithdrawnPaths
 from balsa_node.network.interface import Network
-from balsa_node.runtime.interface import Runtime
+from balsa_node.runtime.interface import Runtime, RuntimeError_
 
 _ORPHAN_RETRY_S = 30.0
 
@@ -111,10 +114,12 @@ class Agent:
         )  # fmt: skip
         self._manager.check = lambda pod: check_admission(pod, self._eviction.conditions)
         self._static = self._make_static()
+        self._withdrawn = WithdrawnPaths(options.root, options.host_mounts, runtime)
         access = Access(name, options.client_authorities, client.create, client.clock)
         self._server = KubeletServer(
             name, self._parts, self._manager, network, client.clock, self._why_unhealthy, access,
             self._certificate_and_dns_metrics, self._configz_document, self._make_stats(),
+            partial(kept_access.report, options, self._withdrawn),
         )  # fmt: skip
 
     async def start(self, sock: socket.socket, context: ssl.SSLContext) -> None:
@@ -124,6 +129,7 @@ class Agent:
         await self._network.start()
         await self._serve_inside(context, sock.getsockname()[:2])
         await self._runtime.start()
+        await self._follow_mounts()
         self._networking.start_policies(await self._runtime.list_pod_sandboxes())
         await self._limits.apply()
         self._ready = True
@@ -160,6 +166,14 @@ class Agent:
         await self._release_orphans()
         self._spawn(self._release_orphans_forever())
         log.info("node agent ready", node=self._options.settings.name, pods=len(self._pods))
+
+    async def _follow_mounts(self) -> None:
+        """Apply the changes of `--host-mounts` since the previous agent, before any container starts."""
+        try:
+            await self._withdrawn.close()
+        except (VolumeError, OSError, RuntimeError_) as error:  # `balsa up` asks again, and reports it.
+            log.warning("cannot close the paths that are no longer shared", reason=str(error))
+        claims_folder.follow(self._options.root, self._options.host_mounts)
 
     async def _serve_inside(self, context: ssl.SSLContext, served: tuple[str, int]) -> None:
         """Serve the kubelet API at the node's own addresses too, besides `served`, where it listens already.
@@ -232,6 +246,7 @@ class Agent:
             unsafe_sysctls=self._options.unsafe_sysctls,
             services=self._services.list,
             build_walls=self._networking.pod_starts,
+            policy_refusal=self._networking.policies.refusal,
             runtime_class=lambda name: self._client.find(gvr.RUNTIME_CLASSES, name),
             node=self._node.facts,
             forget_tokens=self._storage.forget_credentials,

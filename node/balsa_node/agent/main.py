@@ -42,7 +42,7 @@ from balsa_node.dns.upstream import HostServers, Server
 from balsa_node.network import ipv6
 from balsa_node.network.egress.loopback_ports import LoopbackPorts
 from balsa_node.network.egress.outside import Outside
-from balsa_node.network.egress.policy import Egress, Policy
+from balsa_node.network.egress.policy import Egress, Policy, summary
 from balsa_node.network.interface import Network
 from balsa_node.network.loopback import LoopbackNetwork
 from balsa_node.network.netns import NetnsNetwork
@@ -198,6 +198,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         collection=image_flags.collection(args),
         manifests=Path(args.pod_manifest_path) if args.pod_manifest_path else None,
         proxy_mode=args.proxy_mode,
+        egress=summary(args.egress, args.loopback_ports),
         host_mounts=_host_mounts(args),
         published_ports=[
             each for each in args.published_ports if each.node == alias and not each.is_node_port

@@ -41,6 +41,7 @@ class Options:
     collection: CollectionPolicy = field(default_factory=CollectionPolicy)  # when unused images are removed
     client_authorities: Sequence[x509.Certificate] = ()  # the CAs of the kubelet API's clients
     node_port_lock: Path | None = None  # its holder serves NodePorts on the host; None: nobody does
+    egress: str = "on"  # the limits of outbound connections, as `policy.summary` gives them
     host_mounts: Sequence[HostMount] = ()
     published_ports: Sequence[PortMapping] = ()
     # The ingress ports that stand in for the node's 80 and 443.

@@ -1,6 +1,6 @@
 """The kubelet API, which a node serves over HTTPS to the API server and to other authorized clients (`access`).
 
-    /healthz  /configz  /logs/  /pods  /stats/summary
+    /healthz  /configz  /logs/  /pods  /stats/summary  /keptAccess (Balsa's own)
     /metrics  /metrics/cadvisor  /metrics/probes  /metrics/resource  /metrics/slis
     /containerLogs/{namespace}/{pod}/{container}
     /exec  /attach  /portForward            see streaming/
@@ -28,6 +28,7 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from balsa_base.program import health
 from balsa_base.transport import tls_layer
 from balsa_certs.client_certificates import shown_by_client
+from balsa_control_plane.api.meta import Object
 from balsa_control_plane.client.clock import Clock
 from balsa_node.agent import (
     cri_log,
@@ -39,7 +40,7 @@ from balsa_node.agent import (
     resource_metrics,
 )
 from balsa_node.agent.access import Access
-from balsa_node.agent.errors import Forbidden, LogError, Unauthorized
+from balsa_node.agent.errors import Forbidden, LogError, Unauthorized, VolumeError
 from balsa_node.agent.log_request import LogOptions
 from balsa_node.agent.manager import PodManager
 from balsa_node.agent.parts import Parts
@@ -69,6 +70,7 @@ class KubeletServer:
         more_metrics: Callable[[], Iterable[str]] = tuple,
         configuration: Callable[[], dict[str, Any]] = dict,
         provider: StatsProvider | None = None,
+        kept_access: Callable[[list[Object]], Awaitable[Object]] | None = None,
     ) -> None:
         self._node_name = node_name
         self._parts = parts
@@ -81,6 +83,7 @@ class KubeletServer:
         self._configuration = configuration
         self._slis = health.Slis()
         self._provider = provider
+        self._kept_access = kept_access
         self._runner: web.AppRunner | None = None
         self._listeners: list[asyncio.Server] = []
 
@@ -97,6 +100,7 @@ class KubeletServer:
         app.router.add_get("/pods", self._serve_pods)
         app.router.add_get("/pods/", self._serve_pods)
         app.router.add_get("/stats/summary", self._serve_summary)
+        app.router.add_get("/keptAccess", self._serve_kept_access)
         _add_node_logs(app, self._parts.log_root)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._serve_logs)
         StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
@@ -178,8 +182,19 @@ class KubeletServer:
         )
 
     async def _serve_pods(self, request: web.Request) -> web.Response:
-        items = [{**pod, "status": self._parts.status.current(pod)} for pod in self._manager.pods()]
+        items = self._pods_with_status()
         return _json_response({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
+
+    async def _serve_kept_access(self, request: web.Request) -> web.Response:
+        if self._kept_access is None:
+            raise web.HTTPNotFound
+        try:
+            return _json_response(await self._kept_access(self._pods_with_status()))
+        except (VolumeError, OSError, RuntimeError_) as error:
+            return web.json_response({"message": str(error)}, status=500)
+
+    def _pods_with_status(self) -> list[Object]:
+        return [{**pod, "status": self._parts.status.current(pod)} for pod in self._manager.pods()]
 
     # ---- logs
 

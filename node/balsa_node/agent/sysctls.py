@@ -44,10 +44,20 @@ def check(pod: Object, unsafe: Sequence[str]) -> None:
     for each in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
         name = each["name"].replace("/", ".")
         owner = next((NAMESPACES[start] for start in NAMESPACES if name.startswith(start)), None)
-        if owner is None or not (name in SAFE or any(fnmatchcase(name, pattern) for pattern in unsafe)):
+        if owner is None or not _is_allowed(name, unsafe):
             _reject_sysctl(f'"{each["name"]}" not allowlisted')
         elif pod["spec"].get(owner[0]):
             _reject_sysctl(f'"{each["name"]}" not allowed with host {owner[1]} enabled')
+
+
+def not_allowed(pod: Object, unsafe: Sequence[str]) -> list[str]:
+    """List the sysctls of a pod that are neither safe nor in `unsafe`."""
+    given = (pod["spec"].get("securityContext") or {}).get("sysctls") or ()
+    return [sysctl["name"] for sysctl in given if not _is_allowed(sysctl["name"].replace("/", "."), unsafe)]
+
+
+def _is_allowed(name: str, unsafe: Sequence[str]) -> bool:
+    return name in SAFE or any(fnmatchcase(name, pattern) for pattern in unsafe)
 
 
 def _reject_sysctl(why: str) -> None:

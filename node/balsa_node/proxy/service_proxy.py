@@ -107,7 +107,9 @@ class ServiceProxy:
         self._stand_in = stand_in
         self._policies = policies
         self._addresses = LocalAddresses(network, service_cidr, cluster_cidr)
-        self._userspace = Userspace(network, self._addresses, policies, held, self._owns_host)
+        self._userspace = Userspace(
+            network, self._addresses, policies, held, self._owns_host, self._external_ips
+        )
         self._proxier: Proxier = self._userspace
         self._mode, self._cluster_cidr = mode, cluster_cidr
         self.limits = ""  # why the mode is not the one that was asked for

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Protocol
 
@@ -60,7 +60,9 @@ class Userspace:
         policies: PolicyGate | None,
         held: HeldSockets | None = None,
         owns_host: Callable[[], bool] = lambda: True,
+        external_ips: Collection[str] = (),
     ) -> None:
+        self._external_ips = external_ips
         self._held = held
         self._owns_host = owns_host
         self._handover: tuple[socket.socket, socket.socket] | None = None
@@ -86,7 +88,7 @@ class Userspace:
         )
         left = TcpListener(balancer, self._connect)
         self._closing.add(left)
-        for pair in handover.take(self._handover[1]):
+        for pair in handover.take(self._handover[1], self._external_ips):
             await left.attach(pair)
 
     async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
@@ -137,7 +139,9 @@ class Userspace:
             detached = await asyncio.gather(
                 *(each.detach() for each in filter(None, map(_relay_of, everyone)))
             )
-            handover.leave(self._handover[0], [pair for pairs in detached for pair in pairs])
+            handover.leave(
+                self._handover[0], [pair for pairs in detached for pair in pairs], self._external_ips
+            )
             for end in self._handover:
                 end.close()
         for running in everyone:

@@ -109,6 +109,11 @@ class WithBuiltIn:
         """List the usual runtime's processes whose mount namespace has the volumes of pods."""
         return list(getattr(self._usual, "mount_holders", tuple)())
 
+    def shared_with(self, container_id: str) -> list[str]:
+        """List the paths of `--mounts` that a container sees because it runs the machine's programs."""
+        of_built_in = getattr(self._built_in, "shared_with", None)
+        return list(of_built_in(container_id)) if of_built_in else []
+
     async def let_go(self, path: Path) -> None:
         """Have the usual runtime release a path, if it can."""
         if release := getattr(self._usual, "let_go", None):

@@ -60,6 +60,8 @@ def shop(tmp_path: Path) -> Project:
         "flags: {node: [--egress=all]}",
         "flags: {apiserver: [--token-auth-file=/tokens, --authorization-mode=AlwaysAllow]}",
         f"flags: {{apiserver: [{OIDC}]}}",
+        "flags: {apiserver: [--client-ca-file=/with-another-ca.crt]}",
+        "flags: {store: [--client-cert-auth=false, --guest-ca-file=/guests.crt]}",
     ],
 )
 def test_what_opened_access_returns_to_its_default(shop: Project, text: str) -> None:

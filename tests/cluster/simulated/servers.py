@@ -94,6 +94,8 @@ class Servers:
             return self.handle(method, target, headers, body)
         if process.plan.component == "store":
             return _response(200, self._of_store(process, path))
+        if path == "/keptAccess":
+            return _response(200, {"egress": "on", "items": []})
         if path == "/statusz":
             return _response(200, f"Up: 0 hr 0 min {int(self._clock.elapsed_s - process.started_s)} sec")
         if process.plan.component != "apiserver" or path == "/readyz":

@@ -59,6 +59,19 @@ def test_it_waits_for_a_successor_but_not_for_ever(cluster):
     assert not cluster.accepts(now=1000.0 + STALE_S)
 
 
+def test_a_closed_address_does_not_wait_for_a_successor(cluster):
+    def vacate(address, port):
+        cluster.listeners.vacate({"address": address, "port": port}, cluster.children)
+        return not cluster.accepts()
+
+    cluster.send("listen", 1)
+    assert not vacate("127.0.0.1", None)
+    cluster.children["node-1"].pid = 3
+    assert not vacate("127.0.0.2", None)
+    assert not vacate("127.0.0.1", cluster.port + 1)
+    assert vacate("127.0.0.1", cluster.port)
+
+
 def test_dns_sockets_wait_until_the_successor_serves_dns(cluster):
     held, earlier = cluster.listeners.held, Endpoint("10.96.0.53", 53, socket.SOCK_DGRAM, "/netns")
     held[earlier] = Held(socket.socket(), {"node-1": 9})

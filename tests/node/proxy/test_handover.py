@@ -99,3 +99,15 @@ async def test_but_not_while_the_owner_does(agents, listening):
         writer.close()
     await other.close()
     await owner.close()
+
+
+@pytest.mark.parametrize(("still_served", "taken"), [(["127.0.0.1"], 1), ([], 0)])
+def test_a_connection_to_an_address_that_was_closed_is_not_taken_over(listening, still_served, taken):
+    with ExitStack() as stack:
+        sending, receiving = map(stack.enter_context, socket.socketpair(type=socket.SOCK_SEQPACKET))
+        receiving.setblocking(False)
+        stack.enter_context(socket.create_connection(listening.getsockname()))
+        listening.setblocking(True)
+        handover.leave(sending, [(listening.accept()[0], socket.socket())], ["127.0.0.1"])
+        ends = [stack.enter_context(end) for pair in handover.take(receiving, still_served) for end in pair]
+        assert len(ends) == 2 * taken

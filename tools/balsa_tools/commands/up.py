@@ -24,6 +24,7 @@ from balsa_launcher.home import HOME_VARIABLE, Home
 from balsa_launcher.host import firewalls
 from balsa_launcher.lifecycle import (
     changes,
+    kept_access,
     pod_credentials,
     removed_settings,
     restored_members,
@@ -259,6 +260,7 @@ def _start(
             shared_paths.forget(home, Progress(sys.stdout, began, as_typed))
 
     removed_settings.record_early(home, described)
+    has_run = home.spec.exists()
     if not (is_home_chosen or home.name):
         _link_state(home)
     owner.choose(home, args.delete_after)
@@ -308,10 +310,13 @@ def _start(
         say(*(f"  {advice}" for advice in _STORE_ADVICE), sep="\n")
         _print_store_access(home)
         return 0
+    spec = spec_file.load(home)
+    if has_run and spec is not None:  # The manifests come first, since they may replace such pods.
+        kept_access.require_none(home, spec, Progress(sys.stdout, began, as_typed))
     say(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now run:")
     for line in advice(home):
         say(f"  {line}")
-    if (spec := spec_file.load(home)) is not None and spec.listen:
+    if spec is not None and spec.listen:
         say(f"other machines reach it at {spec.listen}; `balsa token` lets them join")
         if of_firewall := firewalls.remark(spec.listen.rpartition(":")[2]):
             say(of_firewall)

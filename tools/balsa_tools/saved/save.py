@@ -31,7 +31,7 @@ from balsa_launcher.lifecycle.progress import Progress
 from balsa_launcher.role import Role
 from balsa_launcher.settings.kinds import Setting
 from balsa_launcher.state import pod_rights, relocation, unfinished_restore
-from balsa_node.agent.volumes import usual_directories
+from balsa_node.agent.volumes import claims_folder, usual_directories
 from balsa_node.images import export, pack
 from balsa_node.images.errors import InvalidName
 from balsa_node.images.layers import EMPTY
@@ -115,7 +115,7 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
     if unknown := [key for key in state.values if not (keys.split(key) or objects.LEFT_OUT.match(key))]:
         left_out.append(f"keys of kinds that Balsa does not serve: {own_keys.named(unknown)}")
     if links := sorted(
-        str(found) for each in DIRECTORIES for found in home.root.glob(each) if found.is_symlink()
+        str(found) for each in DIRECTORIES for found in home.root.glob(each) if _leads_out(found)
     ):
         left_out.append(f"the data behind the symbolic links {', '.join(links)}")
     return Summary(
@@ -325,7 +325,7 @@ def _add_volumes(home: Home, out: BinaryIO, meter: _Meter) -> tuple[dict[str, Pa
     directories = {}
     for name in _directories(home):
         offset = file.end(out)
-        pack.pack(home.root / name, out, is_layer=False, report=meter)
+        pack.pack((home.root / name).resolve(), out, is_layer=False, report=meter)
         directories[name] = file.since(offset, out)
     return directories, _read_records(home)
 
@@ -345,8 +345,13 @@ def _read_records(home: Home) -> dict[str, bytes]:
 
 
 def _glob_names(home: Home, globs: Iterable[str], pattern: str) -> list[str]:
-    matches = [path for each in globs for path in paths.glob(home.root, each) if not path.is_symlink()]
+    matches = [path for each in globs for path in paths.glob(home.root, each) if not _leads_out(path)]
     return [name for path in matches if re.fullmatch(pattern, name := str(path.relative_to(home.root)))]
+
+
+def _leads_out(path: Path) -> bool:
+    """Tell whether a path is a link, other than that of a volume in the folder that is mounted for claims."""
+    return path.is_symlink() and not (claims_folder.data_of(path) and path.is_dir())
 
 
 # ---- images

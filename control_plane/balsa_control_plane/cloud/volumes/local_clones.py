@@ -169,7 +169,8 @@ class LocalCloneController(Controller):
         return path
 
     async def _clone_directory(self, source: Object, data: Path, target: Path) -> None:
-        draft = await asyncio.to_thread(self._drafts.copy, data, target.name)
+        # The directory is a link if the user has mounted a folder for the data of claims.
+        draft = await asyncio.to_thread(lambda: self._drafts.copy(data.resolve(), target.name))
         name = meta.name_of(source)
         now = await self.client.find(PERSISTENT_VOLUME_CLAIMS, name, meta.namespace_of(source))
         try:

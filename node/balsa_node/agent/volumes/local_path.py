@@ -1,4 +1,5 @@
 """Volumes of the built-in provisioner `balsa.dev/local-path`: directories `<root>/local-volumes/<name>` of a node.
+They are links if the user has mounted a folder for them (`claims_folder`).
 
 A directory is made when its volume is first mounted, and named in the Node's annotation `held-volumes` before any
 pod gets it. The provisioner then marks the volume as having data (`balsa_control_plane.api.lost_volumes`). From
@@ -29,7 +30,7 @@ from balsa_control_plane.client.clock import Clock
 from balsa_control_plane.client.errors import ConnectionFailed
 from balsa_node.agent.errors import VolumeError
 from balsa_node.agent.path_names import segment
-from balsa_node.agent.volumes import cleanup
+from balsa_node.agent.volumes import claims_folder, cleanup
 
 DIRECTORY = "local-volumes"
 ROOT_ANNOTATION = "balsa.dev/local-volumes"
@@ -46,11 +47,13 @@ def own_directory(volume: Object, root: Path | None) -> Path | None:
     is new. Return None for any other volume. Raises VolumeError."""
     if (directory := _directory_under(volume, root)) is None or paths.is_dir(directory):
         return directory
+    claims_folder.require_reachable(directory)
     if lost_volumes.has_data(volume) or volume["spec"]["hostPath"].get("type") == "Directory":
         raise gone(directory)
     try:
-        directory.mkdir(parents=True, exist_ok=True)
-        directory.chmod(MODE)
+        if not claims_folder.place(directory, volume, MODE):
+            directory.mkdir(parents=True, exist_ok=True)
+            directory.chmod(MODE)
     except OSError as error:
         raise VolumeError(f"cannot make {directory}: {error.strerror}") from error
     return directory
@@ -180,6 +183,8 @@ class LocalVolumes:
         root = self._shared if self._shared is not None and is_shared(volume) else self._root
         directory = _directory_under(volume, root) or moved(volume, self._root)
         if directory and directory.name == name:
+            if data := claims_folder.data_of(directory):
+                await asyncio.to_thread(cleanup.remove, data)
             await asyncio.to_thread(cleanup.remove, directory)
 
     async def _publish_volume_names(self, dropped: Set[str], added: Set[str] = frozenset()) -> None:

@@ -39,7 +39,7 @@ NOWHERE: tuple[Network, ...] = tuple(
     )
 )
 CREDENTIALS: tuple[Network, ...] = tuple(  # the metadata services that give cloud machines their credentials
-    map(ip_network, ("169.254.0.0/16", "fd00:ec2::254/128", "fd20:ce::254/128"))
+    map(ip_network, ("169.254.0.0/16", "100.100.100.200/32", "fd00:ec2::254/128", "fd20:ce::254/128"))
 )
 
 
@@ -92,6 +92,14 @@ class Policy:
         if self._offline and address not in self._own_addresses():
             return None
         return address
+
+
+def summary(egress: str, loopback_ports: Iterable[range]) -> str:
+    """Return a text that is the same for two nodes with the same `--egress` and `--loopback-ports`."""
+    mode = {"true": Egress.ON, "false": Egress.OFF}.get(
+        egress, egress
+    )  # A node's flag takes YAML's words too.
+    return " ".join([mode, *sorted(f"{ports[0]}-{ports[-1]}" for ports in loopback_ports)])
 
 
 def own_addresses(routes: str, of_ipv6: str = "") -> set[str]:

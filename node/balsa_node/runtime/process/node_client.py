@@ -9,6 +9,7 @@ import json
 import os
 import signal
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -109,6 +110,13 @@ class NodeClient:
             await self.show_network(each, networks.get(each, ""))
         return view
 
+    async def withdraw(self, target: str, *, only_writing: bool) -> None:
+        """Unmount a path of the user's from the node's root, or make it read-only. Raises OSError."""
+        if self._has_root():
+            # A thread cannot return from the node's mount namespace, so it must not be used again.
+            with ThreadPoolExecutor(max_workers=1) as thread:
+                await asyncio.wrap_future(thread.submit(_withdraw, self._views.pid, target, only_writing))
+
     def mounts_of_pods(self, host: Host) -> pod_mounts.PodMounts:
         """Find what pods have mounted into the node. Raises OSError."""
         if not self._has_root():
@@ -185,6 +193,19 @@ class NodeClient:
             self._views = NodeViews(self._init.pid(), view)
             self._refresher = asyncio.create_task(self._keep_current())
         return view
+
+
+def _withdraw(init_pid: int, target: str, only_writing: bool) -> None:
+    points = {point for point, _ in linux.mounts(init_pid)}
+    linux.unshare(os.CLONE_FS)
+    linux.enter(f"/proc/{init_pid}/ns/mnt", linux.CLONE_NEWNS)
+    target = os.path.realpath(target)
+    if target not in points:  # The root was built before the user added this mount.
+        return
+    if only_writing:
+        linux.make_read_only(target)
+    else:
+        linux.umount(target, linux.MNT_DETACH)
 
 
 def _needs_placeholders(host: Host) -> bool:

@@ -110,6 +110,11 @@ class Records:
                 document["user"] = ContainerUser(**user | {"groups": tuple(user["groups"])})
             yield ContainerRecord(**document)
 
+    def load_mounts(self, record: ContainerRecord) -> list[dict[str, Any]]:
+        """Return the mounts (see mounts.py) with which a container was created."""
+        spec = _read(self.container_directory(record.sandbox_id, record.id) / "spec.json")
+        return spec["mounts"] if spec else []
+
     def load_status(self, record: ContainerRecord) -> dict[str, Any] | None:
         """Return the status that the shim wrote, or None before it tried to start the container."""
         return _read(self.container_directory(record.sandbox_id, record.id) / "status.json")

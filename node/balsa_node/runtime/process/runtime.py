@@ -132,6 +132,17 @@ class ProcessRuntime:
         """Find what pods have mounted into the node. Raises OSError."""
         return self._node.mounts_of_pods(self._host) if self._node else pod_mounts.NONE
 
+    def shared_with(self, container_id: str) -> list[str]:
+        """List the paths of `--mounts` that a container sees because it runs the machine's programs."""
+        container = self._containers.get(container_id)
+        made = self._records.load_mounts(container.record) if container else []
+        return [mount["source"] for mount in made if mount.get("shared")]
+
+    async def withdraw_from_root(self, target: str, *, only_writing: bool) -> None:
+        """Unmount a path of the user's from the node's root, or make it read-only. Raises OSError."""
+        if self._node:
+            await self._node.withdraw(target, only_writing=only_writing)
+
     def node_limiter(self, cpu_quota_us: int) -> limits.Limiter:
         """Return the limiter of the cgroup that holds all pods, and keep containers within its CPU quota."""
         limiter = dataclasses.replace(self._host.limiter, node_quota_us=cpu_quota_us)

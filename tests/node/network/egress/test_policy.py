@@ -26,12 +26,13 @@ CLUSTER = [IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16")]
         pytest.param("224.0.0.1", None, id="multicast"),
         pytest.param("255.255.255.255", None, id="broadcast"),
         pytest.param("169.254.1.1", None, id="credentials"),
+        pytest.param("100.100.100.200", None, id="credentials-of-alibaba-cloud"),
     ],
 )
 def test_where_an_address_leads(address: str, leads_to: str | None) -> None:
     assert Policy(Egress.ON, CLUSTER, loopback_ports=[80]).target(address, 80) == leads_to
     assert Policy(Egress.OFF, CLUSTER, loopback_ports=[80]).target(address, 80) is None
-    in_all = address if address.startswith("169.254") else leads_to
+    in_all = address if address.startswith(("169.254", "100.100")) else leads_to
     assert Policy(Egress.ALL, CLUSTER).target(address, 80) == in_all
 
 
