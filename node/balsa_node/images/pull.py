@@ -118,7 +118,8 @@ class Puller:
             except PullFailed as error:
                 without_login = error
         failures = []
-        for login in known or [None]:
+        tries: Sequence[Credentials | None] = known or [None]
+        for login in tries:
             is_refused = (
                 login is not None
                 and refusals.standing(authority(endpoints[-1].url), login) is Standing.REFUSED

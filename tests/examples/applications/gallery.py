@@ -140,7 +140,9 @@ def run_chaos(cluster: Cluster, name: str, words: list[str]) -> tuple[dict, floa
             check=False,
         )
     took_s = time.monotonic() - began_s
-    cluster.delete(f"namespace/{name}", timeout_s=0)
+    cluster.delete(
+        f"namespace/{name}", timeout_s=120
+    )  # Its pods would keep the next run from losing their nodes.
     assert done.stdout, done.stderr.decode()
     return json.loads(done.stdout), took_s
 

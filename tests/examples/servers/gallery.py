@@ -44,7 +44,7 @@ class Case(NamedTuple):
 
 
 GALLERY = {
-    "nginx": Case(manifests.nginx, "deployment/web", "Resolve its name again"),
+    "nginx": Case(manifests.nginx, "namespace/{}", "Resolve its name again"),
     "gunicorn": Case(
         manifests.gunicorn,
         "namespace/{}",

@@ -126,18 +126,23 @@ def test_no_value_of_a_secret_is_shown_even_an_earlier_one(shop):
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "shown"),
+    ("kind", "before", "after", "shown"),
     [
-        ("PORT", "2", "data.PORT: 1 → 2"),
-        ("API_KEY", "2", "data.API_KEY"),
-        ("URL", "pg://a:b@c", "data.URL"),
-        ("ini", "password=b", "data.ini"),
+        (
+            "Service",
+            {"spec": {"selector": {"app": "a"}}},
+            {"spec": {"selector": {"app": "b"}}},
+            "spec.selector.app: a → b",
+        ),
+        ("ConfigMap", {"data": {"ARGS": "-p1"}}, {"data": {"ARGS": "-phunter2"}}, "data.ARGS"),
     ],
 )
-def test_an_edit_shows_its_values_unless_they_may_be_secret(key, value, shown):
-    edit = change("configmaps", "web", {"data": {key: "1"}}, {"data": {key: value}})
+def test_an_edit_shows_only_the_values_that_an_export_holds(kind, before, after, shown):
+    resource = f"{kind.lower()}s"
+    identity = {"apiVersion": "v1", "kind": kind}
+    edit = change(resource, "web", identity | before, identity | after)
     assert list(edits.described([edit, edit], [], {"web"}, NOW_S)) == [
-        f"ann (kubectl) changed configmaps/web 40 s ago: {shown}"
+        f"ann (kubectl) changed {resource}/web 40 s ago: {shown}"
     ]
 
 

@@ -7,14 +7,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
-from balsa_base.program.redaction import secret_values
 from balsa_control_plane.api import meta
 from balsa_control_plane.api.meta import Object
 from balsa_control_plane.journal import BadJournal, Change, Difference, Kind, Moment, NoKey
 from balsa_control_plane.journal.catch_up import catch_up
+from balsa_control_plane.journal.change import differences
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
 from balsa_tools.evidence.statuses import ago
+from balsa_tools.evidence.withheld import Withholder
 from balsa_tools.past import history_text, journals
 from balsa_tools.why.containers import failing, given
 
@@ -100,7 +101,7 @@ def described(
         if fields or each.kind != Kind.MODIFIED:
             seen.add(key)
             verb = {Kind.ADDED: "created", Kind.DELETED: "deleted"}.get(each.kind, "changed")
-            what = "; ".join(_field(it, resource, mask) for it in fields[:_MAX_FIELDS])
+            what = "; ".join(_field(it, each, mask) for it in fields[:_MAX_FIELDS])
             when = ago(each.time_ms / 1000, now_s)
             when = f"again {when}, after it had been deleted" if is_back else when
             yield f"{history_text.who(each)} {verb} {resource}/{name} {when}{later}: {what}".removesuffix(
@@ -130,12 +131,14 @@ def _use(pod: Object, change: Change) -> str:
     return "mounts it" if names else "took variables from it at that start"
 
 
-def _field(field: Difference, resource: str, mask: Callable[[str], str]) -> str:
-    """Word a changed field, without its values if they may be secret. Those are cut, so no mask would find them."""
-    is_secret = resource == "secrets" or any(
-        secret_values({f"{field.before} {field.after} {field.path.removesuffix('].value')}": 1})
-    )
+def _field(field: Difference, change: Change, mask: Callable[[str], str]) -> str:
+    """Word a changed field, with its values only if an export would hold them. They are cut, so no later mask would
+    find a secret in them."""
+    if change.object.resource == "secrets":
+        return field.path
+    withholder = Withholder(b"")
+    exported = (withholder.object(version or {}) for version in (change.before(), change.after()))
     values = f"{field.before} {field.after}"
-    if is_secret or mask(values) != values or "@" in values.replace("@sha256", ""):
+    if field not in differences(*exported) or mask(values) != values:
         return field.path
     return history_text.difference(field)

@@ -40,10 +40,16 @@ _ANY_KEY = rb"(?:" + _SURE_KEY + rb"|secret|token)"
 _QUOTED = rb"""(?:"((?:\\.|[^"\\\n])+)|'([^'\n]+))"""
 _CREDENTIALS = (
     re.compile(rb"(?i)authorization\W{1,6}(?:basic|bearer|token) +([\w.~+/=-]+)"),
-    re.compile(rb"(?i)" + _ANY_KEY + rb"""(?:["']? ?[:=] ?)""" + _QUOTED),
-    re.compile(rb"(?i)" + _ANY_KEY + rb"""(?:=| = )([^\s"'&\\]+)"""),
+    # The lookahead has the first letters of all keys, which spares most positions the alternatives.
+    re.compile(
+        rb"(?i)(?=[acpst_.-])"
+        + _ANY_KEY
+        + rb"""(?:["']? ?[:=] ?"""
+        + _QUOTED
+        + rb"""|(?:=| = )([^\s"'&\\]+))"""
+    ),
     # After a slash, the name is that of an object, as in `secret/db-password: not found`.
-    re.compile(rb"(?i)(?<![\w./-])[\w.-]{0,60}?" + _SURE_KEY + rb""": +([^\s"']+)"""),
+    re.compile(rb"(?i)(?<![\w./-])(?=[\w.-]{1,80}+: )[\w.-]*?" + _SURE_KEY + rb""": +([^\s"']+)"""),
     # These words also occur in sentences, as in `failed to fetch token: not found`.
     re.compile(rb"""(?im)^[ \t]*(?:secret|token): +([^\s"']+)"""),
     re.compile(rb"""(?i)(?:secret|token): +((?=[^\s"']{0,200}\d)[^\s"']{6,})"""),
