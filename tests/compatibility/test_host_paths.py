@@ -122,7 +122,9 @@ def test_the_upgrade_shares_recorded_and_named_paths_with_all_nodes(tmp_path: Pa
         assert files(kubectl, "new") == ["inner/of-the-node"]
         assert str(data) not in cluster.balsa("up")
 
-        assert f"{data}/of-template is no longer shared" in cluster.balsa("up", "--reset=mounts")
+        output = cluster.balsa("up", "--reset=mounts", check=False)
+        assert f"{data}/of-template is no longer shared" in output
+        assert f"pod/running in default keeps {data}/of-running-pod" in output
         run(kubectl, "last", "node-2", data / "of-template")
         assert files(kubectl, "last") == []
     finally:
