@@ -137,8 +137,8 @@ def _field(field: Difference, change: Change, mask: Callable[[str], str]) -> str
     if change.object.resource == "secrets":
         return field.path
     withholder = Withholder(b"")
-    exported = (withholder.object(version or {}) for version in (change.before(), change.after()))
+    before, after = (withholder.object(version or {}) for version in (change.before(), change.after()))
     values = f"{field.before} {field.after}"
-    if field not in differences(*exported) or mask(values) != values:
+    if field not in differences(before, after) or mask(values) != values:
         return field.path
     return history_text.difference(field)
