@@ -25,6 +25,7 @@ POWER_LOSS = "power-loss"
 MACHINE = "machine"  # as a target of faults: all processes of a control-plane machine
 DIRECTIONS = ("both", "in", "out")
 DNS_MODES = ("fail", "silent")
+CONNECTIONS = (client_faults.RESET, client_faults.OPEN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +43,7 @@ class Fault:
     renewal: Renewal | None = None
     clients: tuple[str, ...] = ()  # of the store, as selectors of `balsa_base.program.client_faults`
     key: str = ""  # the prefix of the keys that a fault of clients concerns
+    connection: str = client_faults.RESET
 
     def hooks(self) -> dict[str, Any]:
         """Return the fault's settings for its process, as arguments of `balsa_base.program.faults.Faults`."""
@@ -64,6 +66,7 @@ class Fault:
             ", ".join(self.pods),
             " to ".join(self.between),
             f"key {self.key}" if self.key else "",
+            "connection open" if self.connection == client_faults.OPEN else "",
         ]
         return self.kind + "".join(f" ({each})" for each in details if each)
 
@@ -101,10 +104,10 @@ OPTIONS = {  # as the help text shows them; a range is the default
     "grace": "1m",
     "only": "certificates",
     "key": "PREFIX",
+    "connection": "|".join(CONNECTIONS),
 }
 _OF_PODS = Kind(options=("namespace",), usual=(), of_pods=True, is_leased=False)
 _OF_LINK = replace(_OF_PODS, component="node", is_leased=True, of_link=True, takes_bare_pods=True)
-_OF_CLIENTS = Kind(component="store", options=("key",), usual=(), of_clients=True)
 KINDS = {
     "kill": Kind(
         help="the process is killed and held down; the supervisor is replaced at once",
@@ -239,20 +242,10 @@ KINDS = {
         takes_bare_pods=True,
     ),
     ROLLOUT: replace(_OF_PODS, help="a workload replaces all its pods", is_graceful=True),
-    client_faults.LOSE_REPLY: replace(
-        _OF_CLIENTS, help="a client's next write is applied, and its reply is lost"
-    ),
-    client_faults.CLIENT_DELAY: replace(
-        _OF_CLIENTS, help="a client's requests or replies are late", options=("delay", "direction")
-    ),
-    client_faults.CLIENT_CUT: replace(_OF_CLIENTS, help="a client's connections are reset", options=()),
-    client_faults.CLIENT_DROP: replace(_OF_CLIENTS, help="a client's connections go silent", options=()),
-    client_faults.EXPIRE_LEASE: replace(_OF_CLIENTS, help="a client is cut off until its lease has expired"),
-    client_faults.COMPACT_WATCH: replace(
-        _OF_CLIENTS, help="a client's watch breaks, and its revision is compacted"
-    ),
-    client_faults.DELAY_WATCH: replace(_OF_CLIENTS, help="a client's new watch begins only after a write"),
-    client_faults.STALE_READ: replace(_OF_CLIENTS, help="a member that lags serves serializable reads"),
+    **{
+        name: Kind(component="store", options=kind.options, help=kind.help, usual=(), of_clients=True)
+        for name, kind in client_faults.KINDS.items()
+    },
     TIME_SKIP: Kind(
         help="the cluster's timers fire as if this much time had passed",
         options=("wait",),

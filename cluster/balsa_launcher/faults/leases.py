@@ -413,7 +413,15 @@ def end_timed_absence(home: Home, process: str, call: Callable[[control.Faults],
 
 def _for_members(fault: Fault, journal: Path) -> dict[str, Any]:
     return asdict(
-        ClientFault(fault.kind, journal.name, fault.clients, fault.key, fault.delay_s, fault.direction)
+        ClientFault(
+            fault.kind,
+            journal.name,
+            fault.clients,
+            fault.key,
+            fault.delay_s,
+            fault.direction,
+            fault.connection,
+        )
     )
 
 

@@ -1,4 +1,7 @@
-"""A fault of the store's clients, as the supervisor hands it to the members, and their shared journal of it.
+"""The faults of the store's clients: their kinds, what the supervisor hands to the members, and their journal.
+
+A new kind needs its row in `KINDS`, and its class in `balsa_store/traffic/faults`. The help text, the syntax of
+plans and the dashboard follow from the row.
 
 A client can move to another member at any time, so the members must agree on what a fault has done. They append to
 one file, whose order decides: of two members that try to lose the same fault's one reply, the first entry wins. The
@@ -12,9 +15,67 @@ import os
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-LOSE_REPLY, CLIENT_DELAY, CLIENT_CUT, CLIENT_DROP = "lose-reply", "client-delay", "client-cut", "client-drop"
-EXPIRE_LEASE, COMPACT_WATCH = "expire-lease", "compact-watch"
-DELAY_WATCH, STALE_READ = "delay-watch", "stale-read"
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    name: str
+    help: str
+    options: tuple[str, ...] = ("key",)
+    if_no_effect: str = (
+        "did not use the store"  # This completes "the fault had no effect, because the client …".
+    )
+
+
+KINDS: dict[str, Kind] = {}
+
+
+def _declare(kind: Kind) -> str:
+    KINDS[kind.name] = kind
+    return kind.name
+
+
+LOSE_REPLY = _declare(
+    Kind(
+        "lose-reply", "a client's next write is applied, and its reply is lost", if_no_effect="changed no key"
+    )
+)
+CLIENT_DELAY = _declare(
+    Kind("client-delay", "a client's requests or replies are late", ("delay", "direction"))
+)
+CLIENT_CUT = _declare(Kind("client-cut", "a client's connections are reset"))
+CLIENT_DROP = _declare(Kind("client-drop", "a client's connections go silent"))
+EXPIRE_LEASE = _declare(
+    Kind("expire-lease", "a client is cut off until its lease has expired", if_no_effect="used no lease")
+)
+EXPIRE_TOKEN = _declare(
+    Kind("expire-token", "a client's login token becomes invalid", ("connection",), "used no token")
+)
+COMPACT_WATCH = _declare(
+    Kind(
+        "compact-watch",
+        "a client's watch falls behind, and its revision is compacted",
+        ("key", "connection"),
+        "had no watch that fell behind other writes",
+    )
+)
+DELAY_WATCH = _declare(
+    Kind(
+        "delay-watch",
+        "a client's new watch begins only after a write",
+        if_no_effect="created no watch that a write followed",
+    )
+)
+STALE_READ = _declare(
+    Kind(
+        "stale-read",
+        "a member that lags serves serializable reads",
+        if_no_effect="made no serializable read after a write",
+    )
+)
+
+# These are the values of the option `connection`, which says what happens to the client's connections.
+RESET = "reset"
+OPEN = "open"
 
 # A selector of clients is ALL, or one of the other words with a slash and a value. A pod's is NAMESPACE/NAME.
 ALL, PID, PROGRAM, USER, POD = "all", "pid", "program", "user", "pod"
@@ -33,6 +94,7 @@ class ClientFault:
     key: str = ""  # a prefix
     delay_s: float = 0.0
     direction: str = "both"
+    connection: str = RESET
 
 
 @dataclass(frozen=True, slots=True)

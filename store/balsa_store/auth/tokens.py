@@ -16,7 +16,8 @@ MAX_TOKENS = 100_000
 class TokenTable:
     def __init__(self, ttl_s: float = TOKEN_TTL_S) -> None:
         self._ttl_s = ttl_s
-        self._tokens: dict[bytes, tuple[str, float]] = {}  # digest → (user, deadline), oldest first
+        # Each digest has its user, its deadline and the time of its login. The earliest deadline comes first.
+        self._tokens: dict[bytes, tuple[str, float, float]] = {}
 
     def __len__(self) -> int:
         return len(self._tokens)
@@ -25,7 +26,7 @@ class TokenTable:
         self._drop_expired(now)
         while len(self._tokens) >= MAX_TOKENS:
             del self._tokens[next(iter(self._tokens))]
-        self._tokens[token_digest] = user, now + self._ttl_s
+        self._tokens[token_digest] = user, now + self._ttl_s, now
 
     def user(self, token: str, now: float) -> str | None:
         """Return the token's user and restart its TTL, or return None if it is unknown or has expired."""
@@ -33,8 +34,16 @@ class TokenTable:
         grant = self._tokens.pop(key, None)
         if grant is None or grant[1] <= now:
             return None
-        self._tokens[key] = grant[0], now + self._ttl_s
+        self._tokens[key] = grant[0], now + self._ttl_s, grant[2]
         return grant[0]
+
+    def expire(self, token: str, issued_until: float) -> bool:
+        """Drop a token unless its login came after `issued_until`, and tell whether it was dropped."""
+        key = digest(token)
+        is_old = key in self._tokens and self._tokens[key][2] <= issued_until
+        if is_old:
+            del self._tokens[key]
+        return is_old
 
     def drop_user(self, user: str) -> None:
         self._tokens = {key: grant for key, grant in self._tokens.items() if grant[0] != user}

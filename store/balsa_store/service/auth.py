@@ -56,6 +56,9 @@ class TokenKeeper:
         """Forget all tokens, since a snapshot does not show which were revoked. Their clients log in again."""
         self._table.clear()
 
+    def expire(self, token: str, issued_until: float) -> bool:
+        return self._table.expire(token, issued_until)
+
     def user(self, token: str) -> str:
         user = self._table.user(token, self._now())
         if user is None:

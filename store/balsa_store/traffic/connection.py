@@ -134,7 +134,7 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         self._protocol = protocol
         self._certificate_user = client.user
         self._encoded_client = encoded(client)
-        self._service: StoreService | None = None
+        self.service: StoreService | None = None  # It acts for the caller of the latest request.
         self._omits_until = 0.0
         self._omitted_reads = 0
 
@@ -144,7 +144,7 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         self, method: str, handler: Handler, service: StoreService, request: Any, number: int = 0
     ) -> Any:
         """Return the handler's response to a request, and record it. `number` identifies the call for `awaits`."""
-        if service is not self._service:
+        if service is not self.service:
             self.note_user(service)
         recorder = self.traffic.recorder
         client = self._encoded_client
@@ -211,7 +211,7 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         """Record a request that does not pass through `serve`: it was refused before that, or it opens a stream."""
         if (recorder := self.traffic.recorder) is None:
             return
-        if service is not self._service:
+        if service is not self.service:
             self.note_user(service)
         part, operations, revision, outcome, lease, ttl_s = self._summary(method, service, request, None)
         if refusal is not None:
@@ -233,7 +233,7 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         """Record the renewals that a LeaseKeepAlive stream is about to answer."""
         if (recorder := self.traffic.recorder) is None:
             return
-        if service is not self._service:
+        if service is not self.service:
             self.note_user(service)
         renewals = {result.id: result.ttl_s for result in results}
         self.traffic.note_owner(service, renewals, self.client)
@@ -279,11 +279,11 @@ class ClientConnection(asyncio.Protocol, asyncio.Transport):
         return (exchange.fault if exchange else "") or self.fault
 
     def note_user(self, service: StoreService) -> None:
-        self._service = service
+        self.service = service
         try:
             user = service.caller or self._certificate_user
         except RequestError:  # The token is invalid, or this member has yet to apply its login.
-            self._service = None
+            self.service = None
             user = self._certificate_user
         if user[:_MAX_TEXT] != self.client.user:
             self.client = msgspec.structs.replace(self.client, user=user[:_MAX_TEXT])

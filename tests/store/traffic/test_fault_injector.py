@@ -183,3 +183,79 @@ async def test_withheld_watches_leave_room_for_the_watches_of_other_clients(stor
     await asyncio.sleep(1)
     async with store.cluster.client() as owner:
         assert {state.key for state in (await record_reader.live(owner)).watches} == {b"a", b"b"}
+
+
+async def test_a_cut_with_a_prefix_begins_with_the_first_request_below_it(store):
+    peer = await store.connect("jobsvc")
+    bystander = await store.connect("bystander")
+    store.arm("client-cut", "program/jobsvc", key="/jobs/")
+    await peer.call("Put", key=b"/other", value=b"1")
+    send_put(peer, b"/jobs/7", b"1")
+    await eventually(lambda: peer.is_closed, "the reset")
+    assert await value_of(bystander, b"/jobs/7") == b""
+    assert (await store.connect("jobsvc")).is_closed
+
+
+async def test_a_cut_with_a_prefix_can_begin_with_a_watch(store):
+    peer = await store.connect("jobsvc")
+    store.arm("client-cut", "program/jobsvc", key="/jobs/")
+    watch(peer, b"/other")
+    await peer.call("Put", key=b"/other", value=b"1")
+    watch(peer, b"/jobs/7")
+    await eventually(lambda: peer.is_closed, "the reset")
+
+
+async def test_a_silence_with_a_prefix_holds_back_the_write_that_begins_it(store):
+    peer = await store.connect("jobsvc")
+    bystander = await store.connect("bystander")
+    store.arm("client-drop", "program/jobsvc", key="/report")
+    lease = (await peer.call("LeaseGrant", TTL=2)).ID
+    await peer.call("Put", key=b"/leader", value=b"me", lease=lease)
+    assert await value_of(peer, b"/report") == b""
+    send_put(peer, b"/report", b"late")
+    await asyncio.sleep(0.1)
+    send_put(peer, b"/other", b"late")
+    await asyncio.sleep(4)
+    peer.transport.abort()  # A request that is on its way arrives even if its client has given up.
+    assert [await value_of(bystander, key) for key in (b"/leader", b"/report", b"/other")] == [b""] * 3
+    faults.obey(faults.Faults())
+    await eventually(lambda: value_of(bystander, b"/report"), "the late write")
+
+
+async def test_a_compaction_can_cancel_a_watch_on_a_stream_that_stays_open(store):
+    peer = await store.connect("jobsvc")
+    stream = watch(peer, b"a")
+    assert pb.WatchResponse.FromString(await peer.read(stream)).created
+    store.arm("compact-watch", "program/jobsvc", connection="open")
+    for value in (b"2", b"3"):
+        await peer.call("Put", key=b"a", value=value)
+    response = pb.WatchResponse.FromString(await peer.read(stream))
+    assert (response.canceled, response.compact_revision, list(response.events)) == (True, 3, [])
+    assert await value_of(peer, b"a") == b"3"
+
+
+@pytest.mark.parametrize("connection", ["reset", "open"])
+async def test_only_the_earlier_tokens_of_the_named_client_become_invalid(store, connection):
+    async def log_in(peer):
+        return (await peer.call("Authenticate", name="root", password="pw")).token
+
+    async def is_accepted(peer, token):
+        stream = peer.open("Range", framed(pb.RangeRequest(key=b"a")), end=True, token=token)
+        await asyncio.sleep(0.1)
+        return bool(peer.data[stream])
+
+    async with store.cluster.client() as owner:
+        await owner.auth.add_user("root", "pw")
+        await owner.auth.grant_role("root", "root")
+        await owner.auth.enable()
+    peer = await store.connect("jobsvc")
+    bystander = await store.connect("bystander")
+    old = await log_in(peer)
+    others = await log_in(bystander)
+    store.arm("expire-token", "program/jobsvc", connection=connection)
+    await asyncio.sleep(0.1)
+    assert peer.is_closed == (connection == "reset")
+    again = await store.connect("jobsvc")
+    assert not await is_accepted(again, old)
+    assert await is_accepted(again, await log_in(again))
+    assert await is_accepted(bystander, others)

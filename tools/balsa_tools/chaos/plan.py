@@ -12,6 +12,7 @@ from typing import Any
 
 from balsa_base.encodings import yaml_text
 from balsa_launcher.faults.kinds import (
+    CONNECTIONS,
     DIRECTIONS,
     DNS_MODES,
     KINDS,
@@ -155,6 +156,7 @@ def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
         grace_s=words.seconds("grace", given.get("grace", OPTIONS["grace"]), MAX_WAIT_S),
         only_certificates="only" in given and bool(words.choice("only", given["only"], [OPTIONS["only"]])),
         key=given.get("key", ""),
+        connection=words.choice("connection", given.get("connection", CONNECTIONS[0]), CONNECTIONS),
     )
     return fault.complete(parsed)
 

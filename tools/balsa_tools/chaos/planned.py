@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from balsa_base.program.client_faults import RESET
 from balsa_control_plane.api import skipped_time
 from balsa_launcher.faults.kinds import Fault
 from balsa_launcher.wording import elapsed
@@ -45,6 +46,7 @@ class Entry:
     grace_s: float = 60.0  # pods have this long to read a renewed credential
     only_certificates: bool = False  # of their Secrets, only those with a certificate that they serve
     key: str = ""  # the prefix of the keys that a fault of the store's clients concerns
+    connection: str = RESET
 
 
 @dataclass(frozen=True, slots=True)

@@ -199,5 +199,7 @@ def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:
     delay_s, offset_s, for_s = (
         round(rng.uniform(*each), 3) for each in (entry.delay_s, entry.offset_s, entry.for_s)
     )
-    fault = Fault(entry.kind, delay_s, offset_s, entry.direction, entry.mode, key=entry.key)
+    fault = Fault(
+        entry.kind, delay_s, offset_s, entry.direction, entry.mode, key=entry.key, connection=entry.connection
+    )
     return Strike(entry, fault, tuple(processes), for_s, rng.getrandbits(32))

@@ -4,3 +4,6 @@ A fault does only what a real etcd or network could do, so a correct client surv
 replicated state, and never affects one of the cluster's own processes. The supervisor arms it through the member's
 fault file; no request can.
 """
+
+# Importing these modules registers their kinds.
+from balsa_store.traffic.faults import network, reads, tokens, watches  # noqa: F401

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any
+from typing import Any, ClassVar
 
 from balsa_base.program import logs
 from balsa_base.program.client_faults import EFFECT, TRIGGERED, ClientFault, Entry, Journal
@@ -24,8 +24,11 @@ log = logs.get("faults")
 class ArmedFault:
     """One fault in one member, from when it is armed until it ends."""
 
+    by_kind: ClassVar[dict[str, type[ArmedFault]]] = {}
     has_gate = False  # It holds back bytes, at least for a part of its time.
-    refuses_connections = False
+
+    def __init_subclass__(cls, kind: str) -> None:
+        cls.by_kind[kind] = cls
 
     def __init__(self, fault: ClientFault, journal: Journal, service: StoreService, traffic: Traffic) -> None:
         self.fault = fault
@@ -41,6 +44,13 @@ class ArmedFault:
         return not self.has_ended and rules.selects(self.fault.clients, connection.client)
 
     # -- hooks --
+
+    def refuses(self, connection: ClientConnection) -> bool:
+        """Tell whether a connection has to be reset at present."""
+        return False
+
+    async def before_request(self, exchange: Exchange) -> None:
+        """Return when a request may be served."""
 
     def delays(self, connection: ClientConnection) -> Delays:
         """Return how long a connection's bytes are held at present."""

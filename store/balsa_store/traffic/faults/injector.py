@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from balsa_base.program import client_faults as kinds
 from balsa_base.program import faults
 from balsa_base.program.client_faults import ARMED, DISARMED, ClientFault, Journal
 from balsa_store.client.request_record import Client
@@ -20,23 +19,10 @@ from balsa_store.traffic.connection import ClientConnection, Exchange, Traffic
 from balsa_store.traffic.faults import gate
 from balsa_store.traffic.faults.armed import ArmedFault
 from balsa_store.traffic.faults.gate import SILENT, Budget, Delays, HoldingGate
-from balsa_store.traffic.faults.network import ClientCut, ClientDelay, ClientDrop, ExpireLease, LoseReply
-from balsa_store.traffic.faults.reads import StaleRead
-from balsa_store.traffic.faults.watches import CompactWatch, DelayWatch
 from balsa_store.traffic.watches import ClientWatches
 from balsa_store.watch.stream import WatchResponse
 
 TICK_S = 0.02
-KINDS: dict[str, type[ArmedFault]] = {
-    kinds.LOSE_REPLY: LoseReply,
-    kinds.CLIENT_DELAY: ClientDelay,
-    kinds.CLIENT_CUT: ClientCut,
-    kinds.CLIENT_DROP: ClientDrop,
-    kinds.EXPIRE_LEASE: ExpireLease,
-    kinds.COMPACT_WATCH: CompactWatch,
-    kinds.DELAY_WATCH: DelayWatch,
-    kinds.STALE_READ: StaleRead,
-}
 
 
 class _ConnectionCut(TextError):
@@ -90,7 +76,9 @@ class Injector:
         self._adjust(connection)
 
     async def serve(self, exchange: Exchange) -> Any:
-        # A token names its user only now.
+        for armed in self._selecting(exchange.connection):
+            await armed.before_request(exchange)
+        # A token names its user only now, and this request may have begun a cut.
         if cut := self._adjust(exchange.connection):
             exchange.fault = cut.kind
             raise _ConnectionCut("the connection was reset")
@@ -119,7 +107,9 @@ class Injector:
             journal = Journal(faults.directory / fault.journal)
         except FileNotFoundError:  # The fault has ended since the fault file was read.
             return None
-        armed = self._armed[fault] = KINDS[fault.kind](fault, journal, self._service, self._traffic)
+        armed = self._armed[fault] = ArmedFault.by_kind[fault.kind](
+            fault, journal, self._service, self._traffic
+        )
         return armed
 
     def _selecting(self, connection: ClientConnection) -> Iterator[ArmedFault]:
@@ -161,7 +151,7 @@ class Injector:
         """Give a connection a gate, remove its gate or reset it, as the faults demand. Return the fault that has
         reset it, if any."""
         selecting = list(self._selecting(connection))
-        if cut := next((armed for armed in selecting if armed.refuses_connections), None):
+        if cut := next((armed for armed in selecting if armed.refuses(connection)), None):
             connection.fault = cut.kind
             cut.note_effect(f"a connection of {connection.client} was reset")
             gate.reset(connection)

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+from functools import cached_property
 from typing import Any
 
+from balsa_base.program.client_faults import CLIENT_CUT, CLIENT_DELAY, CLIENT_DROP, EXPIRE_LEASE, LOSE_REPLY
 from balsa_store.mvcc.messages import PutRequest
 from balsa_store.service.auth_messages import CampaignRequest, LockRequest
+from balsa_store.service.messages import WatchCreateRequest
 from balsa_store.traffic.connection import ClientConnection, Exchange
 from balsa_store.traffic.faults import gate, rules
 from balsa_store.traffic.faults.armed import ArmedFault, shown
 from balsa_store.traffic.faults.gate import SILENT, Delays
+from balsa_store.traffic.watches import ClientWatches
 
 _MAX_AWAITED_LEASES = (
     1000  # for each member; the silence may end before a client's further leases have expired
@@ -18,7 +23,7 @@ _TICKS_BETWEEN_SEARCHES = 10
 _TICKS_FOR_THE_REPLY = 2  # A whole turn of the event loop lies between them, in which the reply is written.
 
 
-class LoseReply(ArmedFault):
+class LoseReply(ArmedFault, kind=LOSE_REPLY):
     """A write is applied, and the connection is reset in place of its reply. That happens once in the cluster."""
 
     async def answer(self, exchange: Exchange, response: Any) -> Any:
@@ -34,11 +39,28 @@ class LoseReply(ArmedFault):
         return response
 
 
-class ClientCut(ArmedFault):
-    refuses_connections = True
+class ClientCut(ArmedFault, kind=CLIENT_CUT):
+    """With a prefix, the cut begins with the client's next request below that prefix, which is not served."""
+
+    def refuses(self, connection: ClientConnection) -> bool:
+        return not self.prefix or bool(self.triggers())
+
+    async def before_request(self, exchange: Exchange) -> None:
+        if not self.refuses(exchange.connection) and rules.concerns(self.prefix, exchange.request):
+            self.trigger()
+
+    async def before_watch(self, watches: ClientWatches, request: WatchCreateRequest) -> bool:
+        if not self.refuses(watches.connection) and rules.overlaps(
+            self.prefix, request.key, request.range_end
+        ):
+            self.trigger()
+            watches.connection.fault = self.kind
+            self.note_effect(f"a connection of {watches.connection.client} was reset")
+            gate.reset(watches.connection)
+        return False
 
 
-class ClientDelay(ArmedFault):
+class ClientDelay(ArmedFault, kind=CLIENT_DELAY):
     has_gate = True
 
     def delays(self, connection: ClientConnection) -> Delays:
@@ -47,14 +69,33 @@ class ClientDelay(ArmedFault):
         return Delays(0.0 if direction == "out" else delay_s, 0.0 if direction == "in" else delay_s)
 
 
-class ClientDrop(ArmedFault):
+class ClientDrop(ArmedFault, kind=CLIENT_DROP):
+    """With a prefix, the silence begins with the client's next write below that prefix, which is held back too."""
+
     has_gate = True
 
+    @cached_property
+    def _ending(self) -> asyncio.Event:
+        return asyncio.Event()
+
     def delays(self, connection: ClientConnection) -> Delays:
-        return Delays(SILENT, SILENT)
+        return Delays(SILENT, SILENT) if not self.prefix or self.triggers() else Delays()
+
+    async def before_request(self, exchange: Exchange) -> None:
+        if self.prefix and (key := rules.written_key(self.prefix, exchange.request)) is not None:
+            if not self.triggers():
+                self.trigger()
+            exchange.fault = self.kind
+            client = exchange.connection.client
+            self.note_effect(f"the {exchange.method} of {shown(key)} by {client} was held back")
+            await self._ending.wait()
+
+    def end(self) -> None:
+        super().end()
+        self._ending.set()
 
 
-class ExpireLease(ArmedFault):
+class ExpireLease(ArmedFault, kind=EXPIRE_LEASE):
     """A client is cut off until its leases have expired by themselves.
 
         waiting ── a member names leases in the journal ──▶ silent ── those leases are gone ──▶ over

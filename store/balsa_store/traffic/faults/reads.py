@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from balsa_base.program.client_faults import ClientFault, Journal
+from balsa_base.program.client_faults import STALE_READ, ClientFault, Journal
 from balsa_store.service.service import StoreService
 from balsa_store.traffic.connection import Exchange, Traffic
 from balsa_store.traffic.faults import rules
 from balsa_store.traffic.faults.armed import ArmedFault, shown
 
 
-class StaleRead(ArmedFault):
+class StaleRead(ArmedFault, kind=STALE_READ):
     """Serializable reads are answered as by a member that stopped applying when the fault began."""
 
     def __init__(self, fault: ClientFault, journal: Journal, service: StoreService, traffic: Traffic) -> None:

@@ -44,6 +44,35 @@ def overlaps(prefix: bytes, key: bytes, range_end: bytes) -> bool:
     return first.startswith(prefix) and (range_end == TO_THE_END or first < range_end)
 
 
+def _possible_steps(request: object) -> Iterator[object]:
+    """Yield the comparisons and operations of a transaction, in both branches, or else the request itself."""
+    if isinstance(request, kv.TxnRequest):
+        yield from request.compare
+        for operation in (*request.success, *request.failure):
+            yield from _possible_steps(operation.request)
+    else:
+        yield request
+
+
+def concerns(prefix: bytes, request: object) -> bool:
+    """Tell whether a request may read, compare or change a key below a prefix."""
+    return written_key(prefix, request) is not None or any(
+        isinstance(step, kv.RangeRequest | kv.Compare) and overlaps(prefix, step.key, step.range_end)
+        for step in _possible_steps(request)
+    )
+
+
+def written_key(prefix: bytes, request: object) -> bytes | None:
+    """Return the key of a put or a deletion by which a request may change the store below a prefix, if any."""
+    for step in _possible_steps(request):
+        match step:
+            case kv.PutRequest(key=key) if key.startswith(prefix):
+                return key
+            case kv.DeleteRangeRequest(key=key, range_end=end) if overlaps(prefix, key, end):
+                return key
+    return None
+
+
 def executed(request: object, response: object) -> Iterator[tuple[object, object]]:
     """Yield each operation that a request has carried out, with its response."""
     if isinstance(request, kv.TxnRequest) and isinstance(response, kv.TxnResponse):

@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any
 
-from balsa_base.program.client_faults import ClientFault, Journal
+from balsa_base.program.client_faults import COMPACT_WATCH, DELAY_WATCH, OPEN, ClientFault, Journal
 from balsa_store.mvcc.errors import Compacted
 from balsa_store.service.messages import WatchCreateRequest
 from balsa_store.service.service import StoreService
@@ -52,7 +52,7 @@ class _NextChange:
         self._hub.close_stream(self._stream)
 
 
-class DelayWatch(ArmedFault):
+class DelayWatch(ArmedFault, kind=DELAY_WATCH):
     """The request that creates a watch is late, so that a change falls between a client's list and its watch."""
 
     async def before_watch(self, watches: ClientWatches, request: WatchCreateRequest) -> bool:
@@ -83,8 +83,9 @@ class _Withheld:
     change: _NextChange
 
 
-class CompactWatch(ArmedFault):
-    """Watches fall behind, lose their connection, and find their revision compacted when they resume.
+class CompactWatch(ArmedFault, kind=COMPACT_WATCH):
+    """Watches fall behind, lose their connection, and find their revision compacted when they resume. With
+    `connection=open`, they are cancelled on their streams instead, as etcd cancels a watcher that is too slow.
 
     The first member that has a watch far enough behind names its current revision in the journal. From then on, all
     members answer the fault's clients as if the store had been compacted there.
@@ -120,6 +121,8 @@ class CompactWatch(ArmedFault):
             if any(map(self._is_far_enough_behind, self._withheld.values())):
                 self.trigger(revision=self.service.machine.store.revision)
         if revision := self._compact_revision():
+            if self.fault.connection == OPEN:
+                self._cancel_overtaken(revision)
             self._break_or_release(revision)
 
     def end(self) -> None:
@@ -154,6 +157,19 @@ class CompactWatch(ArmedFault):
         # A compaction keeps the events of its own revision, so only a later revision makes the event unavailable.
         is_event_lost = withheld.change.has_happened() and withheld.change.revision < revision
         return (is_event_lost or has_waited) and withheld.resumes_at < revision
+
+    def _cancel_overtaken(self, compact_revision: int) -> None:
+        for watcher, withheld in list(self._withheld.items()):
+            if withheld.resumes_at < compact_revision:
+                self._withheld.pop(watcher).change.close()
+                self.service.machine.hub.forget(watcher)
+                watcher.stream.put(
+                    WatchResponse(watcher.id, 0, canceled=True, compact_revision=compact_revision)
+                )
+                self.note_effect(
+                    f"the watch of {shown(watcher.spec.key)} by {withheld.watches.connection.client} was "
+                    f"cancelled, and the revisions before {compact_revision} were reported as compacted"
+                )
 
     def _break_or_release(self, compact_revision: int) -> None:
         """Reset the connections of the withheld watches that a compaction hits, and let the others catch up."""

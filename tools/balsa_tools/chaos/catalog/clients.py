@@ -25,14 +25,7 @@ _SLACK_S = 5.0  # A run ends the fault itself, in order to learn its effects.
 _PIDS = re.compile(r"[0-9]{1,7}(,[0-9]{1,7})*")
 _NAMED = re.compile(rf"({PROGRAM}|{USER}|{POD})/([^=]+)")
 _FORMS = f"{ALL}, a PID, a program's name, {USER}/NAME, {POD}/NAME, a workload or a label selector"
-_OF_OTHER_FAULTS = ("key", "for", "delay", "direction", "namespace", "tolerate")
-_WHAT_WAS_MISSING = {
-    client_faults.LOSE_REPLY: "changed no key",
-    client_faults.EXPIRE_LEASE: "used no lease",
-    client_faults.COMPACT_WATCH: "had no watch that fell behind other writes",
-    client_faults.DELAY_WATCH: "created no watch that a write followed",
-    client_faults.STALE_READ: "made no serializable read after a write",
-}
+_OF_OTHER_FAULTS = ("key", "for", "delay", "direction", "connection", "namespace", "tolerate")
 
 
 class ClientFault(FaultKind):
@@ -92,7 +85,7 @@ class ClientFault(FaultKind):
         if self._effects:
             return None
         who = "the store's clients" if self.entry.target == ALL else self.entry.target
-        missing = _WHAT_WAS_MISSING.get(self.entry.kind, "did not use the store")
+        missing = client_faults.KINDS[self.entry.kind].if_no_effect
         where = f" below {self.entry.key}" if self.entry.key else ""
         return unproven(f"the fault had no effect, because {who} {missing}{where} meanwhile")
 
