@@ -19,7 +19,7 @@ from balsa_tools.bench import plan, targets
 from balsa_tools.bench.cluster_load.phases import ClusterLoad
 from balsa_tools.bench.connection import Server
 from balsa_tools.bench.namespace import Namespace, pages
-from balsa_tools.chaos import owner
+from balsa_tools.chaos.probes import owner
 from bench.cluster import sides
 from bench.cluster.sides import Cluster
 from bench.versions import alone

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from balsa_tools.chaos import linearizability
+from balsa_tools.chaos.consistency import linearizability
 from balsa_tools.chaos.consistency import records as r
 from balsa_tools.chaos.consistency.traffic import KEYS
 

@@ -15,7 +15,7 @@ from balsa_launcher.supervisor import log_rotation
 from balsa_node.network.links import MTU_BYTES
 from balsa_store.service.limits import MAX_REQUEST_BYTES, QUOTA_BYTES
 from balsa_tools.bench import key_space
-from balsa_tools.chaos import probes
+from balsa_tools.chaos.probes import probes
 from balsa_tools.log_view import lines
 from balsa_tools.saved import file
 from balsa_tools.snapshots import restore

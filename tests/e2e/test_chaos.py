@@ -25,7 +25,7 @@ from balsa_launcher import client, control
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
-from balsa_tools.chaos import catalog, plan, schedule, steady, strikes
+from balsa_tools.chaos.faults import catalog, plan, schedule, steady, strikes
 from tests.support import leftovers
 from tests.support.waiting import stretched, until
 

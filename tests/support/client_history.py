@@ -15,7 +15,7 @@ from itertools import pairwise
 
 from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreClient, StoreError
-from balsa_tools.chaos.linearizability import Operation, check
+from balsa_tools.chaos.consistency.linearizability import Operation, check
 from tests.support.client_load import Load, Watcher, Worker
 from tests.support.revision_hints import Change, give_hints
 

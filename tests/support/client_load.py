@@ -15,7 +15,7 @@ from typing import Any
 from balsa_store.client import Compare as C
 from balsa_store.client import Event, Op, OutcomeUnknown, StoreClient, StoreError
 from balsa_store.client.types import prefix_end
-from balsa_tools.chaos.linearizability import Compare, Do, Operation
+from balsa_tools.chaos.consistency.linearizability import Compare, Do, Operation
 from tests.support.operation_chooser import OperationChooser
 
 GROUPS = 6

@@ -11,7 +11,7 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
-from balsa_tools.chaos.linearizability import Compare, Do, Operation, Value
+from balsa_tools.chaos.consistency.linearizability import Compare, Do, Operation, Value
 
 
 class OperationChooser:

@@ -7,7 +7,7 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Protocol
 
-from balsa_tools.chaos.linearizability import Operation
+from balsa_tools.chaos.consistency.linearizability import Operation
 
 
 class Change(Protocol):

@@ -15,7 +15,7 @@ from balsa_cluster import ambient
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
 from balsa_tools import store_variables
-from balsa_tools.chaos import command_probe, environment
+from balsa_tools.chaos.probes import command_probe, environment
 from balsa_tools.commands import env, parser, suggestions
 from balsa_tools.commands.store import connection
 from balsa_tools.past import command_runner

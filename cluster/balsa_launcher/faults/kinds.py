@@ -1,7 +1,7 @@
 """The kinds of faults, each declared once in `KINDS`. Pure.
 
 The help text and what the supervisor does follow from a declaration. A fault that acts inside a process also needs
-its hook in `balsa_base/program/faults.py`, and any other its class in `balsa_tools/chaos/catalog`.
+its hook in `balsa_base/program/faults.py`, and any other its class in `balsa_tools/chaos/faults/catalog`.
 """
 
 from __future__ import annotations

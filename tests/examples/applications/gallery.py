@@ -27,8 +27,9 @@ from balsa_cluster import Cluster
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
-from balsa_tools.chaos import aim, default_plan
-from balsa_tools.chaos.plan import Settings
+from balsa_tools.chaos.faults.plan import Settings
+from balsa_tools.chaos.targets import aim
+from balsa_tools.chaos.workloads import default_plan
 from tests.examples.applications import manifests
 from tests.examples.applications.manifests import Application
 

@@ -13,7 +13,7 @@ from balsa_launcher import control
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
-from balsa_tools.chaos import catalog, plan, schedule
+from balsa_tools.chaos.faults import catalog, plan, schedule
 from tests.support.waiting import until
 
 # GET /new/ADDRESS and /kept/ADDRESS answer how long a round trip to that address takes, or why there is none.

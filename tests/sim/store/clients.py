@@ -25,7 +25,7 @@ from balsa_store.mvcc.messages import (
 )
 from balsa_store.raft.interface import NotLeader, ProposalDropped
 from balsa_store.state import log_commands as c
-from balsa_tools.chaos.linearizability import Compare, Do, Operation
+from balsa_tools.chaos.consistency.linearizability import Compare, Do, Operation
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import SimMember
 from tests.support.operation_chooser import OperationChooser

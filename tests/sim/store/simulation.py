@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from balsa_store.watch.stream import Spec
-from balsa_tools.chaos.linearizability import Operation, check
+from balsa_tools.chaos.consistency.linearizability import Operation, check
 from tests.sim.store.clients import KEYS, Compactor, Locker, Worker
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.faults import Faults

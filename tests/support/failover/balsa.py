@@ -28,7 +28,7 @@ from balsa_launcher.components import COMPONENTS
 from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
 from balsa_node.proxy import host_ports
-from balsa_tools.chaos import steady
+from balsa_tools.chaos.faults import steady
 from tests.support.failover.clients import Server
 
 KILLED_S, PAUSED_S = 1.0, 3.0  # how long a fault lasts

@@ -18,7 +18,7 @@ from balsa_tools.bench.connection import Client, Failed
 from balsa_tools.bench.etcd import bytes_field, message_field, number_field
 from balsa_tools.bench.grpc import GrpcClient
 from balsa_tools.bench.loads import api_stream
-from balsa_tools.chaos import owner
+from balsa_tools.chaos.probes import owner
 from balsa_tools.commands.bench import rounds, session
 from tests.cluster.simulated.servers import gvr
 

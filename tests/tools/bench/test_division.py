@@ -9,7 +9,7 @@ import pytest
 from balsa_tools.bench import plan, result
 from balsa_tools.bench.division import Interleaver, Part, process_count
 from balsa_tools.bench.generator import Measured, Pace
-from balsa_tools.chaos.outcome import InjectedFault
+from balsa_tools.chaos.results.outcome import InjectedFault
 
 
 @pytest.mark.parametrize(

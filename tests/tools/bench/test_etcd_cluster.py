@@ -11,7 +11,7 @@ from balsa_launcher import client
 from balsa_launcher.errors import ClusterError
 from balsa_tools.bench import etcd_cluster
 from balsa_tools.bench.plan import BadUsage
-from balsa_tools.chaos.elections import Election
+from balsa_tools.chaos.results.elections import Election
 from tests.support.waiting import until
 
 REPORT = 'printf "%s\\n" "$@" "wal=$ETCD_WAL_DIR" "arch=$ETCD_UNSUPPORTED_ARCH" started; exec sleep 600'

@@ -10,8 +10,8 @@ from balsa_tools.bench import result, verdict
 from balsa_tools.bench.generator import Measured
 from balsa_tools.bench.result import Impact
 from balsa_tools.bench.tally import Tally
-from balsa_tools.chaos.elections import Election
-from balsa_tools.chaos.outcome import InjectedFault
+from balsa_tools.chaos.results.elections import Election
+from balsa_tools.chaos.results.outcome import InjectedFault
 from tests.tools.bench.test_results import STEP, outcome_of
 
 

@@ -14,7 +14,7 @@ from balsa_tools.bench import http1
 from balsa_tools.bench.cluster_load import phases
 from balsa_tools.bench.connection import Failed
 from balsa_tools.bench.loads import api_stream
-from balsa_tools.chaos import owner
+from balsa_tools.chaos.probes import owner
 from tests.cluster.simulated.servers import gvr
 from tests.support.tables import text
 from tests.tools.bench import servers

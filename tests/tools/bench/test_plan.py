@@ -17,7 +17,7 @@ from balsa_tools.bench import loads, objects, plan, targets
 from balsa_tools.bench.key_space import KeySpace
 from balsa_tools.bench.namespace import Namespace
 from balsa_tools.bench.plan import BadUsage, Choices
-from balsa_tools.chaos import owner
+from balsa_tools.chaos.probes import owner
 from balsa_tools.commands import bench
 
 

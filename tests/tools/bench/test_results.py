@@ -12,8 +12,8 @@ from balsa_tools.bench.generator import Measured
 from balsa_tools.bench.plan import BadUsage
 from balsa_tools.bench.result import Outcome
 from balsa_tools.bench.tally import Tally
-from balsa_tools.chaos.elections import Election
-from balsa_tools.chaos.outcome import InjectedFault
+from balsa_tools.chaos.results.elections import Election
+from balsa_tools.chaos.results.outcome import InjectedFault
 
 STEP = plan.step("api-create")
 KILL = InjectedFault("kill", ["store-1"], True, 3, 6)

@@ -2,8 +2,10 @@
 
 import pytest
 
-from balsa_tools.chaos import aim, checks, probes
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.probes import probes
+from balsa_tools.chaos.syntax import checks
+from balsa_tools.chaos.syntax.words import BadPlan
+from balsa_tools.chaos.targets import aim
 
 PROBE = {"httpGet": {"port": "http", "path": "/healthz"}}
 

@@ -7,10 +7,11 @@ import sys
 
 import pytest
 
-from balsa_tools.chaos import checks, user_function
-from balsa_tools.chaos import plan as plans
-from balsa_tools.chaos.schedule import Schedule
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.faults.schedule import Schedule
+from balsa_tools.chaos.probes import user_function
+from balsa_tools.chaos.syntax import checks
+from balsa_tools.chaos.syntax.words import BadPlan
 
 
 def plan(repeated=None, **single):

@@ -9,10 +9,10 @@ from xml.etree import ElementTree
 
 import pytest
 
-from balsa_tools.chaos import command_probe, probes
-from balsa_tools.chaos.calls import capture
-from balsa_tools.chaos.calls.packets import DATA, ESTABLISHED, OPEN, SYN_SENT, Packet, Socket
-from balsa_tools.chaos.catalog import links
+from balsa_tools.chaos.faults.catalog import links
+from balsa_tools.chaos.probes import command_probe, probes
+from balsa_tools.chaos.targets.calls import capture
+from balsa_tools.chaos.targets.calls.packets import DATA, ESTABLISHED, OPEN, SYN_SENT, Packet, Socket
 from tests.cluster.simulated.servers import gvr
 from tests.tools.chaos.test_run import cluster, run  # noqa: F401
 

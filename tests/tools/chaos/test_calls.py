@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from balsa_tools.chaos.calls import packets
-from balsa_tools.chaos.calls.directory import Directory, workload_of
-from balsa_tools.chaos.calls.graph import Graph
-from balsa_tools.chaos.calls.packets import (
+from balsa_tools.chaos.targets.calls import packets
+from balsa_tools.chaos.targets.calls.directory import Directory, workload_of
+from balsa_tools.chaos.targets.calls.graph import Graph
+from balsa_tools.chaos.targets.calls.packets import (
     ACCEPT,
     CLOSE_WAIT,
     DATA,
@@ -21,7 +21,7 @@ from balsa_tools.chaos.calls.packets import (
     Packet,
     Socket,
 )
-from balsa_tools.chaos.calls.stalls import Stalls
+from balsa_tools.chaos.targets.calls.stalls import Stalls
 from tests.support import privileges
 
 WEB, DB, OTHER_DB, SERVICE_IP = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.96.0.9"
@@ -34,7 +34,7 @@ TABLE = """\
 """
 TAPS = """
 import socket, subprocess
-from balsa_tools.chaos.calls import capture, packets
+from balsa_tools.chaos.targets.calls import capture, packets
 subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 taps = [capture._tap(each) for each in (True, False)]
 for family, host in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):

@@ -12,8 +12,8 @@ import pytest
 from balsa_launcher.errors import ClusterError
 from balsa_node.network.errors import HolderGone
 from balsa_node.network.namespaces import Namespace
-from balsa_tools.chaos.calls import capture, packets
-from balsa_tools.chaos.calls.capture import Request, Sample
+from balsa_tools.chaos.targets.calls import capture, packets
+from balsa_tools.chaos.targets.calls.capture import Request, Sample
 from tests.tools.chaos.test_calls import DB, OTHER_DB, TABLE, WEB, tcp
 
 ECHO = """

@@ -7,10 +7,10 @@ from contextlib import closing
 import pytest
 
 from balsa_base.program.client_faults import EFFECT, Entry, Journal
-from balsa_tools.chaos import plan
-from balsa_tools.chaos.catalog import clients
-from balsa_tools.chaos.schedule import Schedule
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.faults import plan
+from balsa_tools.chaos.faults.catalog import clients
+from balsa_tools.chaos.faults.schedule import Schedule
+from balsa_tools.chaos.syntax.words import BadPlan
 from tests.cluster.simulated.cluster import SMALL
 
 STORE = {f"store-{number}": "store" for number in (1, 2, 3)}

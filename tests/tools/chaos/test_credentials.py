@@ -12,9 +12,11 @@ import pytest
 from cryptography import x509
 
 from balsa_certs.ca import CertificateAuthority, private_pem
-from balsa_tools.chaos import aim, default_plan, sockets
-from balsa_tools.chaos.credentials import certificates, mounts, served
-from balsa_tools.chaos.credentials.presented import Presented
+from balsa_tools.chaos.faults.credentials import certificates, mounts, served
+from balsa_tools.chaos.faults.credentials.presented import Presented
+from balsa_tools.chaos.probes import sockets
+from balsa_tools.chaos.targets import aim
+from balsa_tools.chaos.workloads import default_plan
 from tests.examples.applications.credentials import secret, tls_secrets
 from tests.tools.chaos.test_default_plan import READY
 from tests.tools.chaos.test_run import AVAILABLE, OWNED, available, cluster, run  # noqa: F401

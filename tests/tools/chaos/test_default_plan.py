@@ -6,8 +6,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from balsa_tools.chaos import dependencies, leaders, probes, strikes
-from balsa_tools.chaos.catalog import links
+from balsa_tools.chaos.faults import strikes
+from balsa_tools.chaos.faults.catalog import links
+from balsa_tools.chaos.probes import probes
+from balsa_tools.chaos.targets import dependencies, leaders
 from tests.cluster.simulated.servers import gvr
 from tests.tools.chaos.test_run import OWNED, cluster, run  # noqa: F401
 

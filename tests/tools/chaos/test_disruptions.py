@@ -4,9 +4,10 @@ import pytest
 
 from balsa_base.program.faults import CORDON_ANNOTATION
 from balsa_node.runtime import oom, pausing
-from balsa_tools.chaos import remedies, review, rollout
-from balsa_tools.chaos.outcome import Outcome, Record, Round, Verdict
-from balsa_tools.chaos.routing import Traffic
+from balsa_tools.chaos.faults import remedies, rollout
+from balsa_tools.chaos.probes.routing import Traffic
+from balsa_tools.chaos.results.outcome import Outcome, Record, Round, Verdict
+from balsa_tools.chaos.workloads import review
 from tests.cluster.simulated.servers import gvr
 from tests.tools.chaos.test_run import OWNED, cluster, deployment, pod, run  # noqa: F401
 

@@ -1,8 +1,8 @@
 """Finding the store's elections in the logs of its members."""
 
 from balsa_launcher.home import Home
-from balsa_tools.chaos import elections
-from balsa_tools.chaos.elections import Election
+from balsa_tools.chaos.results import elections
+from balsa_tools.chaos.results.elections import Election
 
 LOGS = {
     "store-1.log.1": "1970-01-01T00:00:05.000Z INFO store.raft leader term=1 leader=store-1",

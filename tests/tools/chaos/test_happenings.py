@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from balsa_launcher.home import Home
-from balsa_tools.chaos.happenings import DOWN, ELECTED, SERVED, Happening, LogReader, Narrator, changes
+from balsa_tools.chaos.probes.happenings import DOWN, ELECTED, SERVED, Happening, LogReader, Narrator, changes
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC).timestamp()
 KILLED = "WARNING supervisor process ended process={} how=SIGKILL restart_in_s=0.0"

@@ -8,9 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_tools.chaos import checks, invariants, probes
-from balsa_tools.chaos import plan as plans
-from balsa_tools.chaos.outcome import Outcome
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.observation import invariants
+from balsa_tools.chaos.probes import probes
+from balsa_tools.chaos.results.outcome import Outcome
+from balsa_tools.chaos.syntax import checks
 
 HELD = ["  ✓ the invariant stock held"]
 

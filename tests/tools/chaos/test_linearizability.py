@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from balsa_tools.chaos.linearizability import IGNORED, Compare, Do, Operation, check
+from balsa_tools.chaos.consistency.linearizability import IGNORED, Compare, Do, Operation, check
 
 A, B = b"a", b"b"
 INFINITE = math.inf

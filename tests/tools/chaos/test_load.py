@@ -7,9 +7,11 @@ from xml.etree import ElementTree
 import pytest
 
 from balsa_launcher.home import Home
-from balsa_tools.chaos import checks, command_probe, junit
-from balsa_tools.chaos.outcome import LOOK, RUN, InjectedFault, Outcome, Record, Round
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.probes import command_probe
+from balsa_tools.chaos.results import junit
+from balsa_tools.chaos.results.outcome import LOOK, RUN, InjectedFault, Outcome, Record, Round
+from balsa_tools.chaos.syntax import checks
+from balsa_tools.chaos.syntax.words import BadPlan
 from tests.support.waiting import until
 
 

@@ -4,8 +4,8 @@ import math
 
 import pytest
 
-from balsa_tools.chaos import lost_pods
-from balsa_tools.chaos.lost_pods import UNREACHABLE, Stage, View
+from balsa_tools.chaos.faults import lost_pods
+from balsa_tools.chaos.faults.lost_pods import UNREACHABLE, Stage, View
 from tests.support import builders
 
 FIVE_MINUTES = {"key": UNREACHABLE, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}

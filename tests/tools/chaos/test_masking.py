@@ -3,7 +3,8 @@
 import pytest
 
 from balsa_launcher.home import Home
-from balsa_tools.chaos import checks, probes
+from balsa_tools.chaos.probes import probes
+from balsa_tools.chaos.syntax import checks
 from balsa_tools.evidence.mask import Mask
 
 VALUE = "tulip, " * 500 + "end"

@@ -3,7 +3,7 @@
 import pytest
 
 from balsa_launcher.errors import ClusterError
-from balsa_tools.chaos.calls import observer
+from balsa_tools.chaos.targets.calls import observer
 from tests.tools.chaos.test_run import cluster, run  # noqa: F401
 
 # ruff: noqa: F811 - the fixture is imported

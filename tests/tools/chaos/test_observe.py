@@ -18,11 +18,11 @@ from balsa_control_plane.api import meta
 from balsa_control_plane.client.client import Client
 from balsa_launcher import control
 from balsa_launcher.home import Home
-from balsa_tools.chaos import plan as plans
-from balsa_tools.chaos import services
 from balsa_tools.chaos.consistency import api_clients
-from balsa_tools.chaos.observe import Observation
-from balsa_tools.chaos.outcome import Outcome
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.observation.observe import Observation
+from balsa_tools.chaos.probes import services
+from balsa_tools.chaos.results.outcome import Outcome
 from tests.control_plane.apiserver.local import Local
 from tests.support import builders
 from tests.support.ports import free_port
@@ -153,7 +153,7 @@ def test_only_a_scheduler_whose_metrics_show_bindings_without_the_lease_is_blame
         )
         observer.processes.append(process(name, "scheduler", port=port))
 
-    monkeypatch.setattr("balsa_tools.chaos.api_check._POLL_S", 0.2)
+    monkeypatch.setattr("balsa_tools.chaos.probes.api_check._POLL_S", 0.2)
     monkeypatch.setattr("balsa_tools.chaos.consistency.kubernetes_rules._LATE_BINDINGS_S", 0.1)
     for name, result in (("leader", "scheduled"), ("failing", "error"), ("stray", "scheduled")):
         add_scheduler(name, result)
@@ -229,7 +229,7 @@ def monitor_services(local, observer, seconds):
 
 
 def test_work_shows_when_nothing_is_scheduled_or_reconciled_and_is_removed(local, observer, monkeypatch):
-    monkeypatch.setattr("balsa_tools.chaos.work._REMOVAL_TIMEOUT_S", 0.3)
+    monkeypatch.setattr("balsa_tools.chaos.probes.work._REMOVAL_TIMEOUT_S", 0.3)
     for name, labels in (
         ("balsa-chaos-000000-1-0000", {"balsa.dev/probe": "0"}),
         ("balsa-chaos-000000-2-0000", {}),

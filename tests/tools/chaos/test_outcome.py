@@ -5,9 +5,9 @@ import re
 import pytest
 
 from balsa_launcher import outages
-from balsa_tools.chaos import outcome as outcomes
-from balsa_tools.chaos import report
-from balsa_tools.chaos.outcome import (
+from balsa_tools.chaos.results import outcome as outcomes
+from balsa_tools.chaos.results import report
+from balsa_tools.chaos.results.outcome import (
     API_NAME,
     Felt,
     InjectedFault,
@@ -18,7 +18,7 @@ from balsa_tools.chaos.outcome import (
     Round,
     is_slow,
 )
-from balsa_tools.chaos.timeline import Timeline
+from balsa_tools.chaos.results.timeline import Timeline
 
 
 def test_an_outage_lasts_from_a_failed_try_to_the_next_good_one(monkeypatch):

@@ -11,9 +11,9 @@ import pytest
 
 from balsa_launcher.faults.kinds import KINDS, MACHINE, TIME_SKIP
 from balsa_tools import cli
-from balsa_tools.chaos import plan
-from balsa_tools.chaos.schedule import Schedule, Strike
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.faults import plan
+from balsa_tools.chaos.faults.schedule import Schedule, Strike
+from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.commands import chaos, parser
 from balsa_tools.commands.chaos import EPILOG
 

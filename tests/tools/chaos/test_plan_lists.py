@@ -3,7 +3,7 @@
 import pytest
 
 from balsa_base.encodings import yaml_text
-from balsa_tools.chaos import plan
+from balsa_tools.chaos.faults import plan
 
 
 def read(text):

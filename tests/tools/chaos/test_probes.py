@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from balsa_launcher.home import Home
-from balsa_tools.chaos import checks, probes
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.probes import probes
+from balsa_tools.chaos.syntax import checks
+from balsa_tools.chaos.syntax.words import BadPlan
 from tests.certs.hierarchy import issue
 
 POD = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "False", "message": "why"}]}}

@@ -1,7 +1,7 @@
 """A weakness is named only if the round has shown it."""
 
-from balsa_tools.chaos import remedies
-from balsa_tools.chaos.routing import Traffic
+from balsa_tools.chaos.faults import remedies
+from balsa_tools.chaos.probes.routing import Traffic
 
 
 def test_no_probe_or_hook_is_blamed_where_the_service_ignores_readiness():

@@ -11,8 +11,8 @@ import pytest
 
 from balsa_base.program import faults
 from balsa_node.proxy import strict
-from balsa_tools.chaos import probes
-from balsa_tools.chaos.calls import capture
+from balsa_tools.chaos.probes import probes
+from balsa_tools.chaos.targets.calls import capture
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.support.tables import text

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_tools.chaos.linearizability import IGNORED, Compare, Do, Operation, check
+from balsa_tools.chaos.consistency.linearizability import IGNORED, Compare, Do, Operation, check
 from tests.support.revision_hints import give_hints
 
 KEYS = (b"a", b"b")

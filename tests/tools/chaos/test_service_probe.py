@@ -14,9 +14,10 @@ from balsa_node.proxy import strict
 from balsa_node.proxy.balancer import Balancer
 from balsa_node.proxy.rules import Backend, Rule
 from balsa_node.proxy.userspace_tcp import TcpListener
-from balsa_tools.chaos import checks, service_probe, sockets
-from balsa_tools.chaos.routing import Router, Target, Traffic
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.probes import service_probe, sockets
+from balsa_tools.chaos.probes.routing import Router, Target, Traffic
+from balsa_tools.chaos.syntax import checks
+from balsa_tools.chaos.syntax.words import BadPlan
 from tests.control_plane.fakeapi.server import FakeApi
 
 A, B = (Target(f"10.0.0.{each}", 80, f"pod/{each}", f"node-{each}") for each in (1, 2))

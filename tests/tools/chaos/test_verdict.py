@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_tools.chaos import report
-from balsa_tools.chaos.linearizability import Do, Operation
-from balsa_tools.chaos.outcome import UNREADABLE, InjectedFault, Mark, Outcome, Record, Round
+from balsa_tools.chaos.consistency.linearizability import Do, Operation
+from balsa_tools.chaos.results import report
+from balsa_tools.chaos.results.outcome import UNREADABLE, InjectedFault, Mark, Outcome, Record, Round
 from tests.support.client_history import Violation, verify_history
 
 PUT = Operation("a", 0, success=[Do("put", b"k", b"1")], returned=1, succeeded=True, results=[None], hint=5)

@@ -12,7 +12,7 @@ from balsa_launcher import outages
 from balsa_launcher.client import other_servers
 from balsa_launcher.health.monitor import Probe
 from balsa_launcher.state import intents
-from balsa_tools.chaos import aftermath
+from balsa_tools.chaos.kill import aftermath
 from balsa_tools.commands import signals
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr

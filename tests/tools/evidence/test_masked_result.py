@@ -3,8 +3,8 @@
 import dataclasses
 from types import SimpleNamespace
 
-from balsa_tools.chaos.outcome import Outcome
-from balsa_tools.chaos.verdicts import FAILED, Verdict
+from balsa_tools.chaos.results.outcome import Outcome
+from balsa_tools.chaos.results.verdicts import FAILED, Verdict
 from balsa_tools.evidence.mask import BY_SYNTAX
 from balsa_tools.evidence.masked_result import masked
 from balsa_tools.report import files

@@ -11,7 +11,7 @@ import pytest
 from balsa_control_plane.journal import Journal, Kind, NoKey, Reference
 from balsa_control_plane.journal.change import Change, Difference
 from balsa_launcher.home import Home
-from balsa_tools.chaos import changes
+from balsa_tools.chaos.probes import changes
 from balsa_tools.past import history_text, journals
 from balsa_tools.past.change_filter import ChangeFilter
 from tests.cluster.simulated.cluster import SMALL, names_in

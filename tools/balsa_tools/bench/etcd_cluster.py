@@ -30,7 +30,7 @@ from balsa_launcher import client
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.state.ports import free_ports
 from balsa_tools.bench.plan import BadUsage
-from balsa_tools.chaos.elections import Election
+from balsa_tools.chaos.results.elections import Election
 
 _KEEPER = Path(__file__).with_name("etcd_keeper.py")
 _VERSION_TIMEOUT_S, _START_TIMEOUT_S, _HEALTH_TIMEOUT_S, _POLL_S = 20.0, 60.0, 2.0, 0.1

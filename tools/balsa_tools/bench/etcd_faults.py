@@ -12,8 +12,8 @@ from balsa_tools.bench.connection import Server
 from balsa_tools.bench.etcd_cluster import EtcdCluster
 from balsa_tools.bench.faults import FaultSchedule
 from balsa_tools.bench.plan import LEADER, BadUsage
-from balsa_tools.chaos.outcome import InjectedFault
-from balsa_tools.chaos.planned import Entry, Strike
+from balsa_tools.chaos.results.outcome import InjectedFault
+from balsa_tools.chaos.syntax.planned import Entry, Strike
 
 _SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP}
 

@@ -19,9 +19,10 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS
 from balsa_launcher.health import absences
 from balsa_tools.bench.tally import Tally
-from balsa_tools.chaos import catalog, plan, schedule, steady, strikes, words
-from balsa_tools.chaos.outcome import InjectedFault
-from balsa_tools.chaos.planned import Entry, Strike
+from balsa_tools.chaos.faults import catalog, plan, schedule, steady, strikes
+from balsa_tools.chaos.results.outcome import InjectedFault
+from balsa_tools.chaos.syntax import words
+from balsa_tools.chaos.syntax.planned import Entry, Strike
 
 RECOVERY_TIMEOUT_S, RECOVERY_INTERVAL_S = 60.0, 0.2
 

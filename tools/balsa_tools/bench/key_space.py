@@ -18,7 +18,7 @@ from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.grpc import GrpcClient
 from balsa_tools.bench.http1 import HttpClient
 from balsa_tools.bench.plan import READABLE_KEY_BYTES
-from balsa_tools.chaos import owner
+from balsa_tools.chaos.probes import owner
 
 ROOT = b"/balsa-bench/"
 _SHORT_ROOT = ROOT + b"\x80"  # The prefixes of short keys begin here, after all readable prefixes.

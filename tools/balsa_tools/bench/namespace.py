@@ -15,7 +15,7 @@ from balsa_base.program.overload import Deadline
 from balsa_tools.bench import chores, objects
 from balsa_tools.bench.connection import Failed, Server
 from balsa_tools.bench.http1 import JSON, HttpClient
-from balsa_tools.chaos import owner
+from balsa_tools.chaos.probes import owner
 
 PREFIX = "balsa-bench-"
 NAMESPACES = "/api/v1/namespaces"

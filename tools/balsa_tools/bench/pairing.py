@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from balsa_tools.chaos.words import BadPlan, seconds
+from balsa_tools.chaos.syntax.words import BadPlan, seconds
 
 STORE, BALSA, ETCD = "store", "Balsa", "etcd"  # `--with-etcd` adds the setting `store`, with these values.
 TEMPORARY_TARGET, TARGET_WITH_ETCD = "new Balsa clusters", "new Balsa and etcd clusters"

@@ -16,8 +16,8 @@ from balsa_tools.bench.histogram import Histogram
 from balsa_tools.bench.plan import ALL_MEMBERS, ROTATE, SCRAMBLED, SERIALIZABLE, WORKLOADS, BadUsage, Step
 from balsa_tools.bench.samples import supports
 from balsa_tools.bench.tally import Tally
-from balsa_tools.chaos.elections import Election
-from balsa_tools.chaos.outcome import InjectedFault
+from balsa_tools.chaos.results.elections import Election
+from balsa_tools.chaos.results.outcome import InjectedFault
 
 FORMAT = 1
 _FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for others

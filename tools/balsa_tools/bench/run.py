@@ -45,8 +45,9 @@ from balsa_tools.bench.result import Outcome, Result
 from balsa_tools.bench.targets import Target
 from balsa_tools.bench.worker import Job
 from balsa_tools.bench.workers import Workers
-from balsa_tools.chaos import elections, owner
-from balsa_tools.chaos.planned import Entry
+from balsa_tools.chaos.probes import owner
+from balsa_tools.chaos.results import elections
+from balsa_tools.chaos.syntax.planned import Entry
 from balsa_tools.report.chart import number
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)

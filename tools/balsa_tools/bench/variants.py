@@ -32,7 +32,7 @@ from balsa_launcher.faults.kinds import MAX_LEASE_S, Fault
 from balsa_launcher.home import HOME_VARIABLE, NAME_VARIABLE, Home, clusters_directory
 from balsa_tools.bench import pairing
 from balsa_tools.bench.plan import BadUsage
-from balsa_tools.chaos.words import BadPlan, seconds
+from balsa_tools.chaos.syntax.words import BadPlan, seconds
 
 MAX_VARIANTS = 64
 _DELAYS = {"disk-delay": "slow-disk", "network-delay": "slow-network"}  # with the kinds of their faults

@@ -22,17 +22,19 @@ from balsa_launcher.errors import ClusterError, Unavailable
 from balsa_launcher.faults.kinds import KINDS, MACHINE, OPTIONS
 from balsa_launcher.state import spec_file
 from balsa_tools import store_variables
-from balsa_tools.chaos import aim, catalog, schedule, strikes, words
-from balsa_tools.chaos import plan as plans
-from balsa_tools.chaos.checks import COMMAND, PYTHON
-from balsa_tools.chaos.default_plan import Target
-from balsa_tools.chaos.fault_kind import Landing
-from balsa_tools.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
-from balsa_tools.chaos.plan import Settings
-from balsa_tools.chaos.planned import Entry, Plan
-from balsa_tools.chaos.schedule import Schedule
-from balsa_tools.chaos.settings import OF_APP, REPEATED, SINGLE
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.faults import catalog, schedule, strikes
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.faults.fault_kind import Landing
+from balsa_tools.chaos.faults.plan import Settings
+from balsa_tools.chaos.faults.schedule import Schedule
+from balsa_tools.chaos.results.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
+from balsa_tools.chaos.syntax import words
+from balsa_tools.chaos.syntax.checks import COMMAND, PYTHON
+from balsa_tools.chaos.syntax.planned import Entry, Plan
+from balsa_tools.chaos.syntax.settings import OF_APP, REPEATED, SINGLE
+from balsa_tools.chaos.syntax.words import BadPlan
+from balsa_tools.chaos.targets import aim
+from balsa_tools.chaos.workloads.default_plan import Target
 from balsa_tools.choice import stores
 from balsa_tools.commands import selection
 from balsa_tools.commands.chaos_results import Results, print_result
@@ -188,8 +190,8 @@ def _lead_checks_to_store(client: ClusterClient) -> None:
 
 
 def _observe(args: Namespace, given: Settings) -> int:
-    from balsa_tools.chaos import invariants  # this imports the clients
-    from balsa_tools.chaos.observe import Observation
+    from balsa_tools.chaos.observation import invariants
+    from balsa_tools.chaos.observation.observe import Observation
 
     for name in (*given.single, *given.repeated, *(["dry-run"] if args.dry_run else [])):
         if name not in ("minutes", "seed", "store-clients", "invariants"):
@@ -229,8 +231,8 @@ def _by_name(entry: Entry, client: ClusterClient) -> Entry:
 def _run_plan(
     results: Results, client: ClusterClient, plan: Plan, rounds: Schedule, target: Target | None
 ) -> Outcome:
-    from balsa_tools.chaos import changes  # this imports the clients, which a single fault does not need
-    from balsa_tools.chaos.run import Run
+    from balsa_tools.chaos.plans.run import Run
+    from balsa_tools.chaos.probes import changes
 
     say = results.say
     say(f"The seed is {plan.seed}. Ctrl-C ends the run and heals the cluster.")

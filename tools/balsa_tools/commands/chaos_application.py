@@ -12,12 +12,12 @@ from dataclasses import replace
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.lifecycle import launch
 from balsa_launcher.state import spec_file
-from balsa_tools.chaos import plan as plans
-from balsa_tools.chaos import words
 from balsa_tools.chaos.application import run, trials
-from balsa_tools.chaos.outcome import Outcome
-from balsa_tools.chaos.plan import Settings
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.faults.plan import Settings
+from balsa_tools.chaos.results.outcome import Outcome
+from balsa_tools.chaos.syntax import words
+from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.commands import chaos_port, hints, up
 from balsa_tools.commands import run as run_command
 from balsa_tools.commands.chaos_results import Results

@@ -12,11 +12,11 @@ from pathlib import Path
 from balsa_base.program import output
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.errors import ClusterError
-from balsa_tools.chaos import elections, junit, report
 from balsa_tools.chaos.consistency import records, summary
-from balsa_tools.chaos.outcome import Outcome
-from balsa_tools.chaos.planned import Plan
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.results import elections, junit, report
+from balsa_tools.chaos.results.outcome import Outcome
+from balsa_tools.chaos.syntax.planned import Plan
+from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.commands.hints import say
 from balsa_tools.evidence.mask import BY_SYNTAX
 from balsa_tools.evidence.masked_result import masked

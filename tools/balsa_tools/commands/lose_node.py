@@ -16,7 +16,7 @@ from balsa_launcher.faults.kinds import MAX_LEASE_S, Fault
 from balsa_launcher.health import absences, store_refusal
 from balsa_launcher.state import spec_file
 from balsa_launcher.wording import counted
-from balsa_tools.chaos.lost_node import KIND, UNSYNCED_DATA, LostNodes
+from balsa_tools.chaos.faults.lost_node import KIND, UNSYNCED_DATA, LostNodes
 from balsa_tools.commands import targets
 from balsa_tools.commands.hints import say
 

@@ -188,7 +188,7 @@ def _strike_and_tell(
     """Strike, print what follows, and return the exit status, which only `--wait` can make 1."""
     import asyncio  # in a pipe the command does without both
 
-    from balsa_tools.chaos.aftermath import Aftermath
+    from balsa_tools.chaos.kill.aftermath import Aftermath
 
     # Whoever holds a process away wants the prompt back meanwhile.
     awaits_return = is_asked and for_s <= _WAIT_S * 2 / 3 if for_s else is_kill

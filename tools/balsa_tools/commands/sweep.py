@@ -29,7 +29,7 @@ from balsa_launcher.lifecycle.manifests import Manifest
 from balsa_launcher.lifecycle.progress import Progress, error_line
 from balsa_launcher.supervisor import fork
 from balsa_store.client.errors import StoreError
-from balsa_tools.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
+from balsa_tools.chaos.results.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
 from balsa_tools.commands import hints, selection
 from balsa_tools.commands import run as run_command
 from balsa_tools.commands import up as up_command

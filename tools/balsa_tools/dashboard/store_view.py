@@ -23,7 +23,7 @@ from balsa_launcher.home import Home
 from balsa_launcher.state import spec_file
 from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import StoreClient, StoreError
-from balsa_tools.chaos import catalog, plan, schedule
+from balsa_tools.chaos.faults import catalog, plan, schedule
 from balsa_tools.dashboard import store_activity, store_keys
 from balsa_tools.dashboard.board import Row
 from balsa_tools.store_clients import kubernetes_keys

@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass, field
 
 from balsa_launcher.wording import counted
-from balsa_tools.chaos.outcome import EXIT_HELD, EXIT_UNPROVEN, EXIT_VIOLATED
+from balsa_tools.chaos.results.outcome import EXIT_HELD, EXIT_UNPROVEN, EXIT_VIOLATED
 from balsa_tools.sweep.baseline import Difference
 
 SAME, LATE, DIFFERS, UNREPEATED, UNCONFIRMED, NOT_REACHED, NOT_RUN = (

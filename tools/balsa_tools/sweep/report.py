@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from xml.etree.ElementTree import Element, SubElement, tostring
 
-from balsa_tools.chaos.outcome import EXIT_HELD, EXIT_VIOLATED
+from balsa_tools.chaos.results.outcome import EXIT_HELD, EXIT_VIOLATED
 from balsa_tools.report import page as parts
 from balsa_tools.report.markup import Markup, printable, tag
 from balsa_tools.sweep import outcome as verdicts

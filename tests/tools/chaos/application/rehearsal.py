@@ -19,9 +19,9 @@ from balsa_launcher.home import Home
 from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import StoreError
 from balsa_store.traffic.identity import Identifier
-from balsa_tools.chaos import command_probe
 from balsa_tools.chaos.application import run, stage
-from balsa_tools.chaos.outcome import Outcome
+from balsa_tools.chaos.probes import command_probe
+from balsa_tools.chaos.results.outcome import Outcome
 from tests.support.virtual_time import VirtualLoop, now
 
 _session = ContextVar("session", default=0)

@@ -4,7 +4,7 @@ import pytest
 
 from balsa_store.client.request_record import COMPARE_FAILED
 from balsa_tools.chaos.application import reads
-from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN
 from tests.tools.chaos.application.script import Script, keys
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from balsa_tools.chaos.application import retries, trace
 from balsa_tools.chaos.application.habits import shape
-from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN
 from tests.tools.chaos.application.script import Script
 
 

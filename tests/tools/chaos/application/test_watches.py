@@ -3,7 +3,7 @@
 import pytest
 
 from balsa_tools.chaos.application import watches
-from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN
 from tests.tools.chaos.application.script import Script
 
 STEPS = {

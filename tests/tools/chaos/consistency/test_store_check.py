@@ -8,10 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsa_tools.chaos import plan as plans
-from balsa_tools.chaos import report, store_check
 from balsa_tools.chaos.consistency.verify import verify
-from balsa_tools.chaos.outcome import Outcome
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.probes import store_check
+from balsa_tools.chaos.results import report
+from balsa_tools.chaos.results.outcome import Outcome
 from tests.store.members import running_cluster
 from tests.tools.chaos.consistency.made_up import MadeUp
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from balsa_store.client.request_record import Request
 from balsa_store.client.request_text import printable
-from balsa_tools.chaos.verdicts import FAILED, HELD, UNPROVEN
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN
 
 _MAX_SHOWN_CHARS = 60
 

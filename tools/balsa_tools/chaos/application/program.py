@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from balsa_tools.chaos.session_guard import SessionGuard
+from balsa_tools.chaos.probes.session_guard import SessionGuard
 
 # The shell waits for a line, so that a fault can be armed for its session first.
 _WRAPPER = 'read -r _ && exec /bin/sh -c "$0" </dev/null'

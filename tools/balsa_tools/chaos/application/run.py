@@ -13,14 +13,15 @@ from balsa_launcher.client import ClusterClient
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import StoreError, request_text
-from balsa_tools.chaos import checks, command_probe
 from balsa_tools.chaos.application import trials
 from balsa_tools.chaos.application.habits import Habits, Window
 from balsa_tools.chaos.application.judgement import Judgement
 from balsa_tools.chaos.application.stage import Stage
 from balsa_tools.chaos.application.trials import Trial, Trials
-from balsa_tools.chaos.outcome import InjectedFault, Outcome, Round
-from balsa_tools.chaos.verdicts import FAILED, HELD, SIGNS, UNPROVEN, Verdict
+from balsa_tools.chaos.probes import command_probe
+from balsa_tools.chaos.results.outcome import InjectedFault, Outcome, Round
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, SIGNS, UNPROVEN, Verdict
+from balsa_tools.chaos.syntax import checks
 from balsa_tools.report.markup import printable
 
 _LEAST_RUNS, _MOST_RUNS, _LEAST_BASELINE_S = 2, 8, 3.0

@@ -16,13 +16,13 @@ from balsa_launcher.client import ClusterClient
 from balsa_launcher.errors import ClusterError
 from balsa_store.client import StoreClient, StoreError, record_reader
 from balsa_store.client.request_record import Request
-from balsa_tools.chaos import catalog, schedule
-from balsa_tools.chaos import plan as plans
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Window
 from balsa_tools.chaos.application.program import Program
 from balsa_tools.chaos.application.trace import Change, History
-from balsa_tools.chaos.catalog.clients import MAX_KEY_BYTES
+from balsa_tools.chaos.faults import catalog, schedule
+from balsa_tools.chaos.faults import plan as plans
+from balsa_tools.chaos.faults.catalog.clients import MAX_KEY_BYTES
 
 Exercise = Callable[[], Awaitable[str]]  # It returns how the command has failed, or an empty text.
 

@@ -19,7 +19,7 @@ from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passe
 from balsa_tools.chaos.application.stage import OBSERVATION_S, Stage
 from balsa_tools.chaos.application.trace import Change, Write
 from balsa_tools.chaos.application.watches import Watch
-from balsa_tools.chaos.verdicts import FAILED, HELD
+from balsa_tools.chaos.results.verdicts import FAILED, HELD
 
 LOSE_REPLY, STALE_READ, COMPACT_WATCH = "lose-reply", "stale-read", "compact-watch"
 DELAY_WATCH, EXPIRE_LEASE, CLIENT_CUT = "delay-watch", "expire-lease", "client-cut"

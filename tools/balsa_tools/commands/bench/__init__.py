@@ -11,7 +11,7 @@ from collections.abc import Callable
 from balsa_base.program import output
 from balsa_tools.bench import plan
 from balsa_tools.bench.plan import BadUsage
-from balsa_tools.chaos.words import BadPlan
+from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.commands.parser import complain
 
 MAX_CLIENTS, MAX_OBJECTS, MAX_SECONDS, MAX_RATE = 10_000, 1_000_000, 24 * 3600, 1_000_000

@@ -1,0 +1,161 @@
+"""Finds the Secrets that pods use, and the certificates of those that they serve. The calls block, and raise
+ClusterError.
+"""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import threading
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
+
+from cryptography import x509
+
+from balsa_control_plane.api import meta
+from balsa_control_plane.client import gvr
+from balsa_launcher.client import ClusterClient, other_servers
+from balsa_launcher.errors import ClusterError
+from balsa_tools.chaos.faults.credentials import certificates, mounts
+from balsa_tools.chaos.faults.credentials.certificates import Certificate
+from balsa_tools.chaos.probes import sockets
+from balsa_tools.chaos.targets import aim
+from balsa_tools.chaos.targets.calls.directory import selects, workload_of
+
+LEGACY_TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
+_HANDSHAKE_TIMEOUT_S = 2.0
+_MAX_PORTS, _MAX_CERTIFICATES = 8, 4  # of one pod, and of one Secret
+
+
+@dataclass(slots=True, eq=False)
+class Subject:
+    """One Secret in one pod, with the certificate from it that the pod serves, if it does."""
+
+    pod: meta.Object
+    secret: meta.Object
+    use: mounts.Use
+    restarter: str  # what replaces the pod when the Secret changes
+    certificate: Certificate | None = None
+    port: int = 0
+    reissued: Certificate | None = None
+
+    def is_exempt(self) -> bool:
+        """Tell whether the pod is not meant to read the Secret again."""
+        return bool(self.restarter or self.secret.get("immutable"))
+
+
+class Wire:
+    """Asks pods for their certificates. It enters the cluster's network at its first use."""
+
+    def __init__(self, client: ClusterClient) -> None:
+        self._client, self._opened, self._lock = client, ExitStack(), threading.Lock()
+        self._source: sockets.Source | None = None
+        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        # The certificate is only compared, and nothing is sent.
+        self._context.check_hostname, self._context.verify_mode = False, ssl.CERT_NONE
+
+    def certificate(self, pod: meta.Object, port: int, name: str | None) -> x509.Certificate | None:
+        """Return the certificate that a pod presents at a port to a client that asks for this name, or None."""
+        address = pod["status"].get("podIP", "")
+        if not address:
+            return None
+        with self._open_cluster_socket(address) as plain, suppress(OSError, ValueError):
+            plain.settimeout(_HANDSHAKE_TIMEOUT_S)
+            plain.connect((address, port))
+            with self._context.wrap_socket(plain, server_hostname=name) as secured:
+                return x509.load_der_x509_certificate(secured.getpeercert(binary_form=True) or b"")
+        return None
+
+    def close(self) -> None:
+        """Leave the cluster's network."""
+        with self._lock:
+            self._opened.close()
+
+    def _open_cluster_socket(self, address: str) -> socket.socket:
+        try:
+            with self._lock:
+                self._source = self._source or self._opened.enter_context(sockets.source(self._client.home))
+                return self._source(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        except OSError as error:
+            raise ClusterError(f"pods cannot be asked for their certificates: {error}") from error
+
+
+def subjects(client: ClusterClient, pods: Sequence[meta.Object], wire: Wire) -> list[Subject]:
+    """List the Secrets of these pods, which are in one namespace, and find the certificates that they serve."""
+    secrets, found = secrets_of(client, pods), []
+    annotations = {
+        each: _fetch_workload_annotations(client, each, pods[0])
+        for each in set(map(workload_of, pods))
+        if secrets
+    }
+    for pod in pods:
+        for name, use in mounts.secrets(pod).items():
+            if name in secrets and secrets[name].get("type") != LEGACY_TOKEN:
+                restarter = mounts.restarter(
+                    annotations[workload_of(pod)] | meta.annotations(pod), secrets[name]
+                )
+                found.append(Subject(pod, secrets[name], use, restarter))
+    if with_keys := [each for each in found if certificates.with_key(each.secret)]:
+        services = aim.listed(client, gvr.SERVICES, meta.namespace_of(pods[0]))
+        for each in with_keys:
+            _find_served(each, _ports(each.pod, services), wire)
+    return found
+
+
+def secrets_of(client: ClusterClient, pods: Sequence[meta.Object]) -> dict[str, meta.Object]:
+    """Read the Secrets that these pods of one namespace use, by name. An optional one may be missing."""
+    names = {name for each in pods for name in mounts.secrets(each)}
+    listed = aim.listed(client, gvr.SECRETS, meta.namespace_of(pods[0])) if names else []
+    return {meta.name_of(each): each for each in listed if meta.name_of(each) in names}
+
+
+def reissue(client: ClusterClient, served: Sequence[Subject]) -> None:
+    """Give each of these subjects its certificate issued again, if the issuer's key is in a Secret of its namespace
+    or in a TLS Secret of any.
+    """
+    if not served:
+        return
+    of_cluster, _ = client.api(gvr.target(gvr.SECRETS.path(""), {"fieldSelector": "type=kubernetes.io/tls"}))
+    secrets = aim.listed(client, gvr.SECRETS, meta.namespace_of(served[0].pod)) + (of_cluster or {}).get(
+        "items", []
+    )
+    made = {old: certificates.reissued(old, secrets) for old in {each.certificate for each in served} if old}
+    for each in served:
+        each.reissued = made[each.certificate] if each.certificate else None
+
+
+def to_read_again(client: ClusterClient, pods: Sequence[meta.Object]) -> list[Subject]:
+    """List the Secrets that the first of a workload's pods is meant to read again when they change."""
+    with closing(Wire(client)) as wire:
+        return [each for each in subjects(client, pods[:1], wire) if not each.is_exempt()]
+
+
+def _find_served(subject: Subject, ports: Sequence[int], wire: Wire) -> None:
+    own = certificates.with_key(subject.secret)[:_MAX_CERTIFICATES]
+    tries = [(port, each) for port in ports for each in own]
+    seen = dict(
+        other_servers.together(lambda e: wire.certificate(subject.pod, e[0], e[1].server_name()), tries)
+    )
+    for port, each in tries:
+        if (presented := seen[port, each]) is not None and each.is_like(presented):
+            subject.certificate, subject.port = each, port
+            return
+
+
+def _ports(pod: meta.Object, services: Sequence[meta.Object]) -> list[int]:
+    """List the TCP ports of a pod that its Services or its containers name."""
+    listed = [port for each in services if selects(each, pod) for port in each["spec"].get("ports") or ()]
+    containers = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
+    listed += [port for each in containers for port in each.get("ports") or ()]
+    numbers = (
+        each.get("containerPort") or each.get("targetPort") or each["port"]
+        for each in listed
+        if each.get("protocol", "TCP") == "TCP"
+    )
+    return list(dict.fromkeys(each for each in numbers if isinstance(each, int)))[:_MAX_PORTS]
+
+
+def _fetch_workload_annotations(client: ClusterClient, workload: str, pod: meta.Object) -> dict[str, str]:
+    found = client.api(aim.path(workload, meta.namespace_of(pod)))[0] if aim.is_workload(workload) else None
+    return dict(meta.annotations(found)) if found else {}

@@ -1,0 +1,1 @@
+"""`balsa kill --wait`: follows what a kill or a pause leads to."""

@@ -1,0 +1,1 @@
+"""`balsa chaos --observe`: checks a cluster while somebody else breaks it."""

@@ -1,0 +1,1 @@
+"""Runs a plan: run.py, rounds.py and recovery.py. watchers.py runs its checks, and baseline.py is its control."""

@@ -1,0 +1,1 @@
+"""Finds out about the user's workloads: their pods, calls, leaders, probes and volumes."""

@@ -1,0 +1,316 @@
+"""Gives each round of a run that is aimed at a workload its verdict: what failed, and why if that is known; or
+else the evidence that the fault was met and survived.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from balsa_control_plane.api import meta
+from balsa_control_plane.client.gvr import PODS
+from balsa_launcher.client import ClusterClient
+from balsa_launcher.errors import ClusterError
+from balsa_launcher.faults.kinds import KINDS
+from balsa_launcher.wording import counted
+from balsa_tools.chaos.faults import catalog, remedies, strikes
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding
+from balsa_tools.chaos.probes.routing import Traffic
+from balsa_tools.chaos.results.outcome import (
+    API_NAME,
+    LOOK,
+    REQUEST,
+    RUN,
+    STORE_NAME,
+    UNRECOVERED,
+    Felt,
+    Outcome,
+    Record,
+    Round,
+)
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, TOLERATED, UNPROVEN, Verdict
+from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, Plan, Strike
+from balsa_tools.chaos.targets import aim, empty_dirs, liveness
+
+DIVERTED = "hit a pod that the fault had stopped, and went to another pod"
+_LONG_ABSENCE_S = 60.0  # a worker that is back sooner has only been restarted
+_IF_THEY_MATTER = "If they matter, keep them in a PersistentVolumeClaim; an --invariant can tell."
+
+
+class Review:
+    """The verdict of one round. It is made when the round begins, and `findings` takes those of its faults."""
+
+    def __init__(self, plan: Plan, outcome: Outcome, planned: Sequence[Strike]) -> None:
+        self._outcome, self._kinds = outcome, sorted({each.fault.kind for each in planned})
+        entries = [each.entry for each in planned]
+        aimed = ((each.hosting or each.target, each.namespace) for each in entries)
+        self._workload = next((each for each in aimed if aim.is_workload(each[0])), None)
+        self.workload = aim.spelled_out(self._workload[0]) if self._workload else ""
+        self._label = catalog.KINDS[entries[0].kind].label(entries[0]) if len(entries) == 1 else ""
+        self._expects_outage = any(each.tolerate_s >= EXPECTED_OUTAGE_S for each in entries)
+        self._counts = [  # of the user's checks that this round is about
+            (each, each.tries, each.failures)
+            for each in outcome.checks
+            if each.name not in (API_NAME, STORE_NAME)
+            and (not self.workload or each.workload in ("", self.workload))
+        ]
+        self._violations = len(outcome.violations)
+        self._at: int | None = None  # the place of its verdict in the outcome
+        self.evidence: list[str] = []  # of a round that has not failed
+        self._before: remedies.Placement | None = None
+        self._has_invariant = any(each.is_invariant for each in plan.checks)
+        self._filled: list[empty_dirs.Filled] = []
+        self._lost: empty_dirs.Filled | None = None
+        self._liveness = liveness.Tally()
+        self.faults: list[FaultKind] = []  # those that have begun
+        self.findings: list[Finding] = []
+        self.seen: Sequence[str] = ()
+        self.namespace = entries[0].namespace
+        self.has_verdict = bool(self._workload or self._label)
+
+    def look(self, client: ClusterClient) -> None:
+        """Record the workload and the state of its pods, before faults are injected. The call blocks."""
+        if self._workload is None:
+            return
+        with suppress(ClusterError):  # the verdict then names no remedy
+            workload, pods = aim.read(client, *self._workload), strikes.running(client, *self._workload)
+            nodes = [each["spec"].get("nodeName", "") for each in pods]
+            self._filled, has_budget = (
+                empty_dirs.filled(client, pods),
+                bool(pods and aim.budgets(client, pods[0])),
+            )
+            self._before = remedies.Placement(workload, nodes, has_budget, bool(self._filled))
+            self._liveness = liveness.tally(client, pods)
+
+    def unrecovered(self, client: ClusterClient) -> str:
+        """Describe a container that has failed its liveness probe in this round and is not restarted yet, or return
+        "". It may look ready until it ends, which the next round must not be blamed for. The call blocks. Raises
+        ClusterError.
+        """
+        if self._workload is None or not self._liveness.restarts:
+            return ""
+        seen = liveness.tally(client, strikes.running(client, *self._workload)).since(self._liveness)
+        return (
+            "a container that failed its liveness probe is being restarted"
+            if seen.kills - seen.restarts
+            else ""
+        )
+
+    def look_again(self, client: ClusterClient) -> None:
+        """Record whether the round has deleted a pod that had files in an emptyDir. The call blocks."""
+        if self._workload is not None and self._filled:
+            with suppress(ClusterError):
+                pods = aim.listed(client, PODS, self._workload[1], aim.selector(client, *self._workload))
+                left = {meta.uid_of(each) for each in pods if not meta.is_deleting(each)}
+                self._lost = next((each for each in self._filled if each.uid not in left), None)
+
+    def close(
+        self, round_: Round, traffic: Traffic, is_complete: bool, is_invariant_false: bool = False
+    ) -> None:
+        """Add the verdict on a finished round of faults to the run's outcome, if the faults were aimed at a
+        workload.
+        """
+        if not self.has_verdict:
+            return
+        reasons = [
+            *(each.explain_invariant() for each in self.faults),
+            remedies.explain_invariant(None, self._lost),
+        ]
+        if is_invariant_false and (why := next(filter(None, reasons), "")):
+            result, text, is_warning = FAILED, f"{self._violations_of(round_)[0]} Before that, {why}", False
+        else:
+            result, text, is_warning = self._verdict(round_, traffic, is_complete)
+        if result in (HELD, TOLERATED):
+            self.evidence = [
+                *(line for each in self.faults for line in each.evidence()),
+                *self._passed(traffic),
+            ]
+        requests = self._failed_requests(round_)
+        fault, self._at = "+".join(self._kinds), len(self._outcome.verdicts)
+        self._outcome.verdicts.append(
+            Verdict(
+                fault,
+                result,
+                text,
+                self._label,
+                self.workload,
+                round_.number,
+                tuple(self.evidence),
+                requests,
+                is_warning,
+                tuple(self.seen) if result == FAILED or is_warning else (),
+            )
+        )
+
+    def unexplained(self, round_: Round, traffic: Traffic) -> list[tuple[Record, int, int]] | None:
+        """Return None unless the round has failed. Else list the checks that alone have failed it, with their tries
+        and failures, unless their requests had no pod to go to or met one that was starting or ending."""
+        names = [each.check for each in round_.felt if each.is_too_long]
+        if self._at is None:  # A round without a verdict is in doubt only if checks alone have failed it.
+            if not names or len(names) < len(self._violations_of(round_)):
+                return None
+        elif self._outcome.verdicts[self._at].result != FAILED:
+            return None
+        if (
+            len(names) < len(self._violations_of(round_))
+            or traffic.found_no_pod
+            or traffic.early
+            or traffic.late
+        ):
+            return []
+        return [
+            (it, max(it.tries - tries, 1), it.failures - lost)
+            for it, tries, lost in self._counts
+            if it.name in names
+        ]
+
+    def withdraw(self, round_: Round, doubt: str) -> None:
+        """Turn a failed round into one that proves nothing."""
+        outcome, prefix = self._outcome, f"In round {round_.number}, "
+        outcome.violations[:] = [each for each in outcome.violations if not each.startswith(prefix)]
+        if self._at is None:
+            outcome.doubts.append(
+                f"Round {round_.number} had failures that may not be due to its fault: {doubt}."
+            )
+            return
+        outcome.verdicts[self._at] = replace(
+            outcome.verdicts[self._at], result=UNPROVEN, text=f"{doubt}.", seen=()
+        )
+        outcome.doubts.append(f"Round {round_.number} had failures that may not be due to its fault.")
+
+    def amend(self, finding: Finding | None) -> None:
+        """Add to the verdict what a fault has found after its round."""
+        if self._at is None:
+            return
+        verdict = self._outcome.verdicts[self._at]
+        if finding is None:
+            more = [line for each in self.faults for line in each.evidence() if verdict.evidence]
+            verdict = replace(verdict, evidence=tuple(dict.fromkeys([*more, *verdict.evidence])))
+        elif verdict.result == FAILED:
+            verdict = replace(verdict, text=f"{verdict.text} Also, {_with_remedy(finding)}")
+        else:
+            result = FAILED if finding.is_violation else UNPROVEN
+            verdict = replace(
+                verdict, result=result, text=_with_remedy(finding), evidence=(), is_warning=False
+            )
+        self._outcome.verdicts[self._at] = verdict
+
+    def _verdict(self, round_: Round, traffic: Traffic, is_complete: bool) -> tuple[str, str, bool]:
+        """Return the round's result, its text, and whether that is a warning."""
+        texts = [_with_remedy(each) for each in self.findings if each.is_violation]
+        lasting = [
+            each.partition(": ")[2] for each in self._violations_of(round_) if each.startswith(UNRECOVERED)
+        ]
+        if lasting:  # that explains the outage too
+            return FAILED, " Also, ".join([f"it has not recovered: {lasting[0]}", *texts]), False
+        if too_long := [each for each in round_.felt if each.is_too_long]:
+            return FAILED, " Also, ".join([self._explain_outage(too_long[0], traffic), *texts]), False
+        if violations := self._violations_of(round_):
+            return FAILED, " Also, ".join(texts) or violations[0], False
+        if doubts := [_with_remedy(each) for each in self.findings if not each.is_warning]:
+            return UNPROVEN, doubts[0], False
+        if not round_.blows or not is_complete:
+            remark = next(iter(round_.remarks[-1:]), "the round did not end")
+            return UNPROVEN, re.sub(r"^.* was left out: ", "it was left out: ", remark), False
+        if warning := next(map(_with_remedy, self.findings), "") or self._warning() or self._absence(round_):
+            return TOLERATED, warning, True
+        looks = [each.name for each in self._outcome.checks if each.unit == LOOK]
+        tolerated = [each for each in round_.felt if each.tolerate_s is not None and each.check not in looks]
+        if tolerated and not self._expects_outage:
+            limit = f"within the {tolerated[0].tolerate_s:g} s that a check may fail"
+            return TOLERATED, f"{self._describe(tolerated[0], traffic)}, {limit}.", False
+        return HELD, "", False
+
+    def _failed_requests(self, round_: Round) -> tuple[str, ...]:
+        """List the first failed tries of this round's checks. Those of a check that failed for too long lead."""
+        too_long = {each.check for each in round_.felt if each.is_too_long}
+        found = (
+            (each.name not in too_long, *one, each.name) for each, _, _ in self._counts for one in each.failed
+        )
+        return tuple(f"at {at_s:.1f} s, {name}: {problem}" for _, at_s, problem, name in sorted(found))
+
+    def _passed(self, traffic: Traffic) -> Iterator[str]:
+        """Yield how often each check of this round has passed."""
+        for record, tries, failures in self._counts:
+            tries, failures = record.tries - tries, record.failures - failures
+            if record.unit in (REQUEST, RUN):
+                rest = "; no outage lasted longer than this round allows" if failures else ""
+                if diverted := min(traffic.diverted[record.name], tries - failures):
+                    rest = f"; {diverted:,} {DIVERTED}{rest}"
+                pods = (
+                    f", at {counted(len(traffic.served), 'pod')}"
+                    if record.workload and traffic.served
+                    else ""
+                )
+                passed = tries - failures - diverted
+                yield f"{record.name}: {passed:,} of {counted(tries, record.unit)} passed{pods}{rest}"
+            else:
+                yield f"{record.name}: it held {'again' if failures else 'throughout'}"
+
+    def _absence(self, round_: Round) -> str:
+        """Warn of a single worker that nothing has replaced for long."""
+        looks = [each.name for each, _, _ in self._counts if each.unit == LOOK]
+        for felt in round_.felt:
+            if (
+                felt.check in looks
+                and felt.failed_s + felt.skipped_s > _LONG_ABSENCE_S
+                and not self._expects_outage
+            ):
+                remedy = "To shorten that, lower tolerationSeconds for node.kubernetes.io/unreachable."
+                is_deployment = self.workload.startswith("deployment/") and felt.skipped_s
+                return f"no pod worked for {felt.length}.{f' {remedy}' if is_deployment else ''}"
+        return ""
+
+    def _violations_of(self, round_: Round) -> list[str]:
+        violations = self._outcome.violations[self._violations :]
+        return [each.removeprefix(f"In round {round_.number}, ") for each in violations]
+
+    def _warning(self) -> str:
+        """Warn, once in a run, of files that a StatefulSet without claims has lost. That is no failure, since it
+        may get them again from its peers.
+        """
+        if not self._lost or not self._before or self._has_invariant:
+            return ""
+        workload = self._before.workload
+        if workload["kind"] != "StatefulSet" or workload["spec"].get("volumeClaimTemplates"):
+            return ""
+        is_said = any(each.text.endswith(_IF_THEY_MATTER) for each in self._outcome.verdicts)
+        return "" if is_said else f"{remedies.describe_loss(self._lost)}. {_IF_THEY_MATTER}"
+
+    def _explain_outage(self, felt: Felt, traffic: Traffic) -> str:
+        seen = self._describe(felt, traffic)
+        if self._before and len(self._kinds) == 1 and (why := explain(self._kinds[0], self._before, traffic)):
+            return f"{seen}: {' Also, '.join(why)}"
+        return f"{seen}."
+
+    def _describe(self, felt: Felt, traffic: Traffic) -> str:
+        """Say in a clause how a check has failed."""
+        for record, tries, failures in self._counts:
+            if record.name != felt.check or not record.unit:
+                continue
+            if record.unit == LOOK:
+                return f"no pod worked for {felt.length}"
+            if record.unit == REQUEST and traffic.found_no_pod:
+                return f"no answer for {felt.length}"
+            of = f" of {record.name}" if record.unit == RUN else ""
+            return (
+                f"{record.failures - failures:,} of {counted(record.tries - tries, record.unit)}{of} failed"
+            )
+        return str(felt)
+
+
+def _with_remedy(finding: Finding) -> str:
+    return f"{finding.text}. {finding.remedy}".strip()
+
+
+def explain(kind: str, before: remedies.Placement, traffic: Traffic) -> list[str]:
+    """List the workload's weaknesses, such as a missing readinessProbe, that explain failed checks during a fault
+    of this kind, each with its remedy.
+    """
+    found = list(remedies.of_traffic(before, traffic, KINDS[kind].is_graceful))
+    if not remedies.is_outage(before, traffic):
+        return found
+    outage = catalog.KINDS[kind].explain_outage(before, traffic) or remedies.of_outage(before, traffic)
+    return [outage, *found] if outage else found
