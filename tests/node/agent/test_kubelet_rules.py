@@ -31,6 +31,7 @@ from balsa_node.runtime.interface import (
     StartError,
 )
 from balsa_node.runtime.process.runtime import ProcessRuntime
+from balsa_tools.evidence.mask import BY_SYNTAX
 from tests.node.agent import doubles
 from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.test_pod_worker import World
@@ -166,6 +167,20 @@ async def test_a_probe_that_times_out_names_its_command(life):
     await life.start(3, containers=main(readinessProbe=run("sleep", "5")))
     expected = 'Readiness probe failed: command timed out: "sleep 5" timed out after 1s'
     assert life.messages("Unhealthy") == [expected]
+
+
+async def test_reports_can_mask_the_arguments_of_a_probe_that_times_out(life):
+    await life.start(3, containers=main(readinessProbe=run("sleep", "5", "-a", 'it\'s "a"\nsecret')))
+    expected = 'Readiness probe failed: command timed out: "sleep ***" timed out after 1s'
+    assert list(map(BY_SYNTAX, life.messages("Unhealthy"))) == [expected]
+
+
+async def test_reports_can_mask_the_arguments_of_a_failed_hook(life):
+    await life.start(containers=main(lifecycle={"postStart": run("false", "-p", "it's [a]\nsecret")}))
+    assert BY_SYNTAX(life.message(life.pod, "main")) == (
+        'Exec lifecycle hook ([false ***]) for Container "main" in Pod "web_default(uid-web)" failed - '
+        "error: command 'false ***' exited with 1: err, message: \"outerr\""
+    )
 
 
 async def test_restart_rules_see_the_real_exit_code_after_a_failed_probe(life):

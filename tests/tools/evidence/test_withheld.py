@@ -23,6 +23,7 @@ def custom(group="shop.test", **fields):
         pod(args=["-phunter2"]),
         pod(env=[{"name": "DATABASE_DSN", "value": "shop:hunter2@tcp(db)/shop"}]),
         pod(livenessProbe=HEADER),
+        pod(livenessProbe={"httpGet": {"path": "/health?auth=hunter2"}}),
         pod(lifecycle={"preStop": {"exec": {"command": ["hunter2"]}}}),
         pod(aFieldOfALaterRelease={"name": "hunter2"}),
         pod() | {"metadata": {"annotations": {"name": "hunter2"}}},

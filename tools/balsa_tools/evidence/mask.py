@@ -60,6 +60,16 @@ _SELF_EVIDENT = (
     re.compile(rb"(eyJ(?<![\w-]eyJ)[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)"),
     re.compile(rb"-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----\s?((?:[\w\s+/=:,\\]|-(?!-))+)"),
 )
+# A kubelet quotes a failed probe or hook in these forms. Its arguments and its query may hold a password.
+_QUOTED_ACTIONS = (
+    re.compile(rb'command timed out: "[^\s"]* ((?:\\.|[^"\\\n])+)'),
+    re.compile(
+        rb"""(?s)command '(?:(?<=error: command ')|(?<=why="command '))\S* (.{1,65536}?)' exited with """
+    ),
+    re.compile(rb"(?s)Exec lifecycle hook \(\[[^\s\]]* (.{1,65536}?)\]\) for Container "),
+    re.compile(rb"HTTP lifecycle hook \([^\s?]*\?(\S+)\) for Container "),
+    re.compile(rb'Get "(?:(?<=probe failed: Get ")|(?<=error: Get ")|(?<=why="Get "))[^\s"?]*\?([^\s"]+)'),
+)
 # A Secret's value may be a URL or a configuration file, of which a program prints only the password.
 _WITHIN_A_VALUE = (
     *_CREDENTIALS,
@@ -119,7 +129,7 @@ class Mask:
             while (at := data.find(form, at + 1)) >= 0:
                 yield at, at + len(form)
         has_word = any(map(data.lower().__contains__, _WORDS_OF_CREDENTIALS))
-        patterns = (*_SELF_EVIDENT, *(_CREDENTIALS if has_word else ()))
+        patterns = (*_SELF_EVIDENT, *_QUOTED_ACTIONS, *(_CREDENTIALS if has_word else ()))
         yield from (found.span(found.lastindex or 0) for each in patterns for found in each.finditer(data))
         for pattern, decode in _ESCAPES if layers else ():
             if pattern.search(data):

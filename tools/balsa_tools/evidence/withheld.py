@@ -91,6 +91,9 @@ class Withholder:
                 name: text if name in exported_fields.ANNOTATIONS else self._withheld(text)
                 for name, text in value.items()
             }
+        if (struct.go_struct, key) == ("HTTPGetAction", "path") and isinstance(value, str):
+            path, separator, query = value.partition("?")
+            return f"{path}{separator}{self._withheld(query)}"
         names = exported_fields.MAPS if node is not None and node.type is Type.MAP else exported_fields.TEXTS
         is_chosen = key in names or (struct.go_struct, key) in exported_fields.TEXTS_OF_TYPES
         return self._typed(value, node, is_chosen=is_chosen)
