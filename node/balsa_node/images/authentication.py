@@ -24,14 +24,15 @@ from balsa_node.images.web import Web, authority, broken_off, is_downgrade, is_s
 MAX_ANSWER_BYTES = 1 << 20
 DENIED = "pull access denied, repository does not exist or may require authorization"
 _REPOSITORY = re.compile(r"/v2/(.+)/(?:manifests|blobs)/[^/]+")
-# What a token server's answer says about the login. Some answer 403 for a repository that does not exist.
+# What a token server's answer says about the login. A 400 or a 403 may concern only the repository that was named.
 _STANDINGS: dict[int, Standing] = {
     HTTPStatus.OK: Standing.GOOD,
-    HTTPStatus.BAD_REQUEST: Standing.REFUSED,
+    HTTPStatus.BAD_REQUEST: Standing.DOUBTED,
     HTTPStatus.UNAUTHORIZED: Standing.REFUSED,
     HTTPStatus.FORBIDDEN: Standing.DOUBTED,
     HTTPStatus.TOO_MANY_REQUESTS: Standing.DOUBTED,
 }
+_OAUTH_STANDINGS = _STANDINGS | {HTTPStatus.BAD_REQUEST: Standing.REFUSED}  # It refuses a token with 400.
 Keyring = Callable[[str], Awaitable[Credentials | None]]  # by repository: `host/path`
 
 
@@ -139,7 +140,8 @@ class Authenticator:
         url = parameters["realm"]
 
         def note(status: int) -> None:
-            self._record(challenger, known, _STANDINGS.get(status))
+            standings = _OAUTH_STANDINGS if known and known.identity_token else _STANDINGS
+            self._record(challenger, known, standings.get(status))
 
         if known is not None and known.identity_token:
             form = {**query, "grant_type": "refresh_token", "client_id": "balsa"}

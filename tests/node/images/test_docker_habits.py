@@ -180,12 +180,13 @@ async def test_pulls_at_the_same_time_send_a_wrong_password_once(write, registry
     assert len(sent) == 1
 
 
+@pytest.mark.parametrize("status", [400, 403])
 async def test_a_login_that_may_only_lack_one_repository_is_still_sent_where_it_is_needed(
-    write, registry, puller
+    write, registry, puller, status
 ):
     async def forbid_one(request):
         is_missing = request.path == "/token" and "missing" in request.query["scope"]
-        return server_side.Response(status=403) if is_missing else None
+        return server_side.Response(status=status) if is_missing else None
 
     registry.gives_tokens, registry.interceptor, registry.password = True, forbid_one, "private"
     name = registry.push("a:1", Image([]))
