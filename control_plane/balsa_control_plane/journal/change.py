@@ -44,6 +44,7 @@ class Difference(NamedTuple):
 
     `before` or `after` is None if it was absent. A list's entries are named by their key, as in
     `spec.containers[web].image`. For a list whose entries have a new order, both values list those keys.
+    If a mapping gains or loses fields that are `null`, both values are mappings of only those fields.
     """
 
     path: str
@@ -122,6 +123,10 @@ def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]
     if is_equal(before, after):
         return
     if isinstance(before, dict) and isinstance(after, dict):
+        removed = {key: None for key, value in before.items() if value is None and key not in after}
+        added = {key: None for key, value in after.items() if value is None and key not in before}
+        if removed or added:
+            yield Difference(path or ".", removed, added)
         for key in (*before, *(each for each in after if each not in before)):
             yield from differences(before.get(key), after.get(key), f"{path}.{key}" if path else key)
     elif isinstance(before, list) and isinstance(after, list) and (by := _told_apart_by(before, after)):

@@ -129,6 +129,8 @@ def test_changes_are_those_after_one_moment_up_to_another(
             [("a.b", [1], [True]), ("c", 0, False)],
         ),
         ({"a": 1}, {"a": 1.0}, []),
+        ({"a": {"b": None, "c": None}}, {"a": {"c": None}}, [("a", {"b": None}, {})]),
+        ({}, {"a": None}, [(".", {}, {"a": None})]),
         (["name"], ["type"], [("", ["name"], ["type"])]),
         ({"a": 1}, [1], [("", {"a": 1}, [1])]),
     ],

@@ -81,12 +81,19 @@ async def test_an_edit_writes_only_the_fields_that_the_user_has_changed(api, pos
     api.change(spec={"ratios": [1, 2]}, status={"mine": 1, "theirs": 1})  # The page shows 1.0 as 1.
     edited = api.obj | {"spec": {"ratios": [1, 3]}, "status": {"mine": 2, "theirs": 1}}
     asked = labelled(api.obj) | {"yaml": yaml_text.dump(edited)}
-    api.change(spec={"ratios": [1.0, 2.0], "unset": None}, status={"mine": 1, "theirs": 2})
+    api.change(spec={"ratios": [1.0, 2.0]}, status={"mine": 1, "theirs": 2})
     await written(post, asked)
-    assert repr(api.obj["spec"]) == "{'ratios': [1.0, 3], 'unset': None}"
+    assert repr(api.obj["spec"]) == "{'ratios': [1.0, 3]}"
     assert api.obj["status"] == {"mine": 2, "theirs": 2}
     api.change(status={"mine": 3})
     assert (await post("edits", asked)).startswith("409 conflict")
+
+
+async def test_a_new_null_is_a_change(api, post):
+    api.change(spec={"values": {}})
+    edited = api.obj | {"spec": {"values": {"probe": None}}}
+    proposal = await post("edits", labelled(api.obj) | {"yaml": yaml_text.dump(edited)})
+    assert proposal["differences"] == [["spec.values", "{}", '{"probe":null}']]
 
 
 async def test_a_paused_deployment_is_not_restarted(api, post):
