@@ -109,6 +109,7 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     settings.choose_durability(args)
     new_cluster.prepare(settings.data_dir(args), args.name, args.force_new_cluster)
     _refuse_other_directory(args)
+    _refuse_taken_ports(args)
     args.peer_trust = settings.peer_trust(args)
     if args.peer_trust is not PeerTrust.FILES:
         own_certificates.make_for_peers(args, args.peer_trust)
@@ -149,6 +150,15 @@ def _refuse_other_directory(args: argparse.Namespace) -> None:
             directory.check_owner(config, OsDisk())
     except (StorageError, ValueError) as error:
         raise FatalError(str(error)) from error
+
+
+def _refuse_taken_ports(args: argparse.Namespace) -> None:
+    """Refuse a port that another process listens on, before the first start writes the directory."""
+    clients = settings.client_urls(args) if args.listen_client_fd is None else []
+    peers = urls.parse(args.listen_peer_urls, "--listen-peer-urls")
+    for url in (*clients, *settings.http_urls(args), *peers):
+        if url.address.port is not None:
+            urls.bind(url.address).close()
 
 
 async def _serve_or_rejoin(args: argparse.Namespace, lifecycle: Lifecycle) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -275,4 +276,19 @@ async def test_a_member_that_the_restore_does_not_list_is_refused_and_changes_no
     status, why = await member.ended()
     assert status == 1
     assert "was restored for the cluster default=https://127.0.0.1:2380" in why
+    assert files_of(member) == before
+
+
+async def test_a_start_with_a_taken_peer_port_changes_no_file(stopped: Cluster) -> None:
+    member = stopped.members[1]
+    restore_without_flags(member)
+    before = files_of(member)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        member.flags = [
+            f"--initial-cluster={stopped.initial_cluster.split(',')[1]}",
+            f"--listen-peer-urls=https://127.0.0.1:{taken.getsockname()[1]}",
+        ]
+        await member.start()
+        status, why = await member.ended()
+    assert (status, "already in use" in why) == (1, True)
     assert files_of(member) == before
