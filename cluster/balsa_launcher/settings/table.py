@@ -194,8 +194,9 @@ EGRESS = ComponentFlag(
     components=("node",),
     choices=Egress,
     default=Egress.ON,
-    help="outbound connections from pods: on allows everything except cloud metadata services (169.254.0.0/16) "
-    "and this machine's 127.0.0.1 (see --loopback-ports), all allows everything, and off allows nothing",
+    help="outbound connections from pods: on allows everything except cloud metadata services (169.254.0.0/16, "
+    "100.100.100.200) and this machine's 127.0.0.1 (see --loopback-ports), all allows everything, and off allows "
+    "nothing",
 )
 LOOPBACK_PORTS = LoopbackPorts(
     name="loopback-ports",

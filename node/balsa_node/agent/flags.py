@@ -289,8 +289,9 @@ def _add_network_flags(flags: Parser) -> None:
         type=lambda text: {"true": "on", "false": "off"}.get(text, text),
         choices=["on", "off", "all"],
         default="on",
-        help="access of pods to what this machine reaches; all includes 169.254.0.0/16, where machines of a "
-        "cloud get their credentials, and every port of this machine's 127.0.0.1; needs --network=netns",
+        help="access of pods to what this machine reaches; all includes 169.254.0.0/16 and 100.100.100.200, "
+        "where machines of a cloud get their credentials, and every port of this machine's 127.0.0.1; needs "
+        "--network=netns",
     )
     add(
         loopback_ports.FLAG,
