@@ -46,6 +46,7 @@ def _within_reach(environment: Mapping[str, str]) -> str | None:
     exported = store_variables.with_defaults(environment)
     for name in (
         store_variables.ENDPOINTS,
+        store_variables.OF_PROGRAMS,
         store_variables.DISCOVERY,
         store_variables.CA,
         STORE_HOME_VARIABLE,
@@ -83,7 +84,8 @@ def _leading_to_store(own: Mapping[str, str]) -> dict[str, str | None]:
     """Return the variables to set or unset in this process so that clients find the store with the variables
     `own`."""
     unset = dict.fromkeys(store_variables.superseded(own, os.environ))
-    return {**unset, **store_variables.leading_to(own, os.environ)}
+    of_programs = store_variables.for_programs(own, os.environ)
+    return {**unset, **store_variables.leading_to(own, os.environ), **of_programs}
 
 
 @contextmanager

@@ -115,3 +115,10 @@ def test_nothing_is_within_reach_without_variables_or_files(tmp_path, monkeypatc
     assert ambient._within_reach(variables) == f"the cluster in {tmp_path / 'home'}"
     (tmp_path / "config").touch()
     assert ambient._within_reach(variables) == f"the cluster of {tmp_path / 'config'}"
+
+
+def test_the_endpoints_that_applications_read_are_hidden_too(tmp_path, monkeypatch):
+    monkeypatch.setenv("ETCD_ENDPOINTS", "my-store")
+    test = "import os\nprint('at import:', os.environ['ETCD_ENDPOINTS'])\ndef test_it(balsa_store): ..."
+    assert "at import: unix:" in output_of(tmp_path, {"test_a.py": test}, "--collect-only")
+    assert ambient._within_reach({"ETCD_ENDPOINTS": "my-store"}) == "the store of $ETCD_ENDPOINTS"

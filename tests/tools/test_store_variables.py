@@ -293,3 +293,9 @@ def test_env_prints_no_login_that_was_added_for_another_store(sim, capsys):
 def test_flags_may_stand_before_snapshot_save():
     words = suggestions.with_store_action_first(["store", "--endpoints", ":1", "snapshot", "save", "file"])
     assert words == ["store", "snapshot", "save", "--endpoints", ":1", "file"]
+
+
+def test_the_endpoints_that_applications_read_are_replaced_only_if_they_were_inherited():
+    own = {"ETCDCTL_ENDPOINTS": "temporary"}
+    assert store_variables.replaced({"ETCD_ENDPOINTS": "mine"}, own) == own | {"ETCD_ENDPOINTS": "temporary"}
+    assert store_variables.replaced({}, own) == own

@@ -15,6 +15,7 @@ import json
 from collections.abc import Mapping, Sequence
 
 ENDPOINTS = "ETCDCTL_ENDPOINTS"
+OF_PROGRAMS = "ETCD_ENDPOINTS"  # Applications read this one, and etcdctl does not.
 DISCOVERY = "ETCDCTL_DISCOVERY_SRV"
 CA = "ETCDCTL_CACERT"
 USER = "ETCDCTL_USER"
@@ -52,7 +53,13 @@ def replaced(inherited: Mapping[str, str], own: Mapping[str, str]) -> dict[str, 
     A login that was exported without any endpoints belongs to no other store, so it stays.
     """
     dropped = set(misleading(own)) if inherited.keys() & _LOCATIONS else set(misleading(own)) - {USER}
-    return {name: value for name, value in inherited.items() if name not in dropped} | {**own}
+    kept = {name: value for name, value in inherited.items() if name not in dropped}
+    return {**kept, **own, **for_programs(own, inherited)}
+
+
+def for_programs(own: Mapping[str, str], inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return the replacement for an application's inherited endpoints. Without any, it would try 127.0.0.1:2379."""
+    return {OF_PROGRAMS: own[ENDPOINTS]} if OF_PROGRAMS in inherited and ENDPOINTS in own else {}
 
 
 def leading_nowhere(inherited: Mapping[str, str]) -> dict[str, str]:
