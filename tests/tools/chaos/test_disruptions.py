@@ -6,7 +6,9 @@ from balsa_base.program.faults import CORDON_ANNOTATION
 from balsa_node.runtime import oom, pausing
 from balsa_tools.chaos.faults import remedies, rollout
 from balsa_tools.chaos.probes.routing import Traffic
+from balsa_tools.chaos.results import terminal
 from balsa_tools.chaos.results.outcome import Outcome, Record, Round, Verdict
+from balsa_tools.chaos.results.verdicts import Result
 from balsa_tools.chaos.workloads import review
 from tests.cluster.simulated.servers import gvr
 from tests.tools.chaos.test_run import OWNED, cluster, deployment, pod, run  # noqa: F401
@@ -255,8 +257,8 @@ def test_each_fault_shows_its_worst_verdict():
         ("rollout", "failed", "x"),
         ("pod-kill", "held", ""),
     ]
-    outcome = Outcome(1, 0, verdicts=[Verdict(*each) for each in verdicts])
-    assert outcome.verdict_lines() == ["  ✗ rollout  x", "  ✓ drain   ✓ pod-kill"]
+    typed = [Verdict(Result(result), text, fault=fault) for fault, result, text in verdicts]
+    assert terminal.verdict_lines(typed) == ["  ✗ rollout  x", "  ✓ drain   ✓ pod-kill"]
 
 
 @pytest.mark.costly

@@ -14,7 +14,9 @@ from balsa_tools.chaos.probes import probes
 from balsa_tools.chaos.results.outcome import Outcome
 from balsa_tools.chaos.syntax import checks
 
-HELD = ["  ✓ the invariant stock held"]
+
+def judged(outcome):
+    return [(verdict.result, verdict.sentence) for verdict in outcome.invariants()]
 
 
 @pytest.fixture
@@ -47,23 +49,23 @@ def observe(virtual_time, monkeypatch):
 def test_an_invariant_holds_through_a_tolerated_silence(observe, answers, options):
     outcome = observe(answers, options)
     assert (outcome.violations, outcome.doubts) == ([], [])
-    assert invariants.held_lines(outcome) == HELD
+    assert [verdict.result for verdict in outcome.invariants()] == ["held"]
 
 
 @pytest.mark.parametrize("answers", ["tftft", "tf-"])
 def test_a_false_invariant_is_reported_once(observe, answers):
     outcome = observe(answers)
-    assert outcome.violations == ["The invariant stock was false: it is negative."]
-    assert outcome.doubts == invariants.held_lines(outcome) == []
+    assert judged(outcome) == [("failed", "The invariant stock was false: it is negative.")]
+    assert (len(outcome.violations), outcome.doubts) == (1, [])
 
 
 def test_a_silence_that_is_not_tolerated_is_a_violation(observe):
     outcome = observe("t----t", "tolerate=3s")
-    assert outcome.violations == ["The invariant stock had no answer for 4.0 s; 3 s are tolerated."]
-    assert invariants.held_lines(outcome) == []
+    assert judged(outcome) == [("failed", "The invariant stock had no answer for 4.0 s; 3 s are tolerated.")]
+    assert (len(outcome.violations), outcome.doubts) == (1, [])
 
 
 def test_no_answer_at_the_end_is_inconclusive(observe):
     outcome = observe("tt-")
-    assert outcome.doubts == ["The invariant stock had no answer at the end."]
-    assert outcome.violations == invariants.held_lines(outcome) == []
+    assert judged(outcome) == [("unproven", "The invariant stock had no answer at the end.")]
+    assert outcome.status == 3

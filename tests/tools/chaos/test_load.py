@@ -10,6 +10,7 @@ from balsa_launcher.home import Home
 from balsa_tools.chaos.probes import command_probe
 from balsa_tools.chaos.results import junit
 from balsa_tools.chaos.results.outcome import LOOK, RUN, InjectedFault, Outcome, Record, Round
+from balsa_tools.chaos.results.verdicts import FAILED, Verdict
 from balsa_tools.chaos.syntax import checks
 from balsa_tools.chaos.syntax.words import BadPlan
 from tests.support.waiting import until
@@ -75,7 +76,7 @@ def test_the_check_of_another_workload_only_has_to_recover(aimed, status):
 
 def test_a_round_without_a_verdict_is_a_test_case_too():
     rounds = [Round(number, 0, blows=[InjectedFault("kill", ["store-1"], False, 0, 1)]) for number in (1, 11)]
-    outcome = Outcome(1, 0, rounds=rounds, violations=["In round 11, it \x1b[31mfailed\x00."])
+    outcome = Outcome(1, 0, rounds=rounds, violations=[Verdict(FAILED, "it \x1b[31mfailed\x00", round=11)])
     cases = ElementTree.fromstring(junit.document(outcome).encode()).findall("*/testcase")
     assert [
         (each.get("name"), [one.get("message") for one in each.findall("failure")]) for each in cases

@@ -179,7 +179,7 @@ def test_failed_requests_are_counted(local, observer, monkeypatch):
 
 def test_a_crashed_client_is_a_doubt(local, observer, monkeypatch):
     monkeypatch.setattr(Client, "create", lambda *_: 1 / 0)
-    (doubt,) = local.run(observer.begin(0.2)).doubts
+    (doubt,) = (verdict.text for verdict in local.run(observer.begin(0.2)).doubts)
     assert doubt.startswith("The observation could not continue: a client of the API's check has crashed")
 
 
@@ -194,7 +194,7 @@ def test_the_end_of_a_process_and_its_restart_are_told_and_marked(local, observe
     outcome = local.run(observing)
     assert observer.messages() == ["store-1 was killed", "store-1 was started again"]
     assert [(round(each.at_s), each.is_good) for each in outcome.marks] == [(0, False), (1, True)]
-    assert outcome.doubts == ["Nothing could be checked."]
+    assert [doubt.text for doubt in outcome.doubts] == ["Nothing could be checked."]
 
 
 @pytest.mark.parametrize(("presses", "is_interrupted"), [(1, False), (2, True)])

@@ -19,6 +19,7 @@ from balsa_tools.chaos.results.outcome import (
     is_slow,
 )
 from balsa_tools.chaos.results.timeline import Timeline
+from balsa_tools.chaos.results.verdicts import UNPROVEN, Verdict
 
 
 def test_an_outage_lasts_from_a_failed_try_to_the_next_good_one(monkeypatch):
@@ -122,7 +123,7 @@ def rows(page):
 
 
 def test_the_summary(run):
-    assert (run.status, run.violations) == (
+    assert (run.status, [verdict.sentence for verdict in run.violations]) == (
         1,
         ["In round 1, web failed for 3.0 s (refused); 2.5 s are tolerated."],
     )
@@ -138,7 +139,12 @@ def test_the_summary(run):
 
 def test_the_tables_of_the_report(run):
     page = report.page(run)
-    assert rows(page) == [
+    assert [row[:2] for row in rows(page)[:3]] == [
+        ["1", "✗ kill store-1"],
+        ["3", "~ pod-kill pod/a, pod/b"],
+        ["2", "✓ slow node-1; dns node-2"],
+    ]
+    assert rows(page)[3:] == [
         [
             "1",
             "0:00",
@@ -170,12 +176,14 @@ def test_the_tables_of_the_report(run):
         "verdict bad",
         "bad",
         "warning",
+        "bad",
+        "warning",
         "warning",
         "warning",
     ]
-    assert re.findall('<td class="(.)', page)[:6] == list("nntttn")
+    assert re.findall('<td class="(.)', page.partition(">Rounds<")[2])[:6] == list("nntttn")
     assert "created or ready" in page
-    bare = report.page(Outcome(1, 0, checks=[Record(API_NAME, None)], doubts=["Why?"]))
+    bare = report.page(Outcome(1, 0, checks=[Record(API_NAME, None)], doubts=[Verdict(UNPROVEN, "Why?")]))
     assert (rows(bare), "Rounds" in bare, "created or ready" in bare, "verdict warning" in bare) == (
         [["the Kubernetes API", "0", "0", "0.0 s", "0.0 s", "any time", "none", "none"]],
         False,

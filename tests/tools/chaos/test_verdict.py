@@ -9,7 +9,7 @@ import pytest
 
 from balsa_tools.chaos.consistency.linearizability import Do, Operation
 from balsa_tools.chaos.results import report
-from balsa_tools.chaos.results.outcome import UNREADABLE, InjectedFault, Mark, Outcome, Record, Round
+from balsa_tools.chaos.results.outcome import InjectedFault, Mark, Outcome, Record, Round
 from tests.support.client_history import Violation, verify_history
 
 PUT = Operation("a", 0, success=[Do("put", b"k", b"1")], returned=1, succeeded=True, results=[None], hint=5)
@@ -17,11 +17,13 @@ STALE = Operation("b", 2, success=[Do("get", b"k")], returned=3, succeeded=True,
 SHOWN, LATER = (SimpleNamespace(key=b"k", value=b"1", mod_revision=each, version=1) for each in (5, 6))
 
 
-def outcome_of(tries: str, tolerate_s: float | None, text: str = "web") -> Outcome:
+def outcome_of(
+    tries: str, tolerate_s: float | None, text: str = "web", is_unreadable: bool = False
+) -> Outcome:
     """One try a second; x fails."""
     record = Record(text, tolerate_s)
     for at_s, letter in enumerate(tries):
-        record.note(at_s, at_s + 0.1, text if letter == "x" else "")
+        record.note(at_s, at_s + 0.1, text if letter == "x" else "", is_unreadable)
     round_ = Round(1, 0, blows=[InjectedFault(text, [text], False, 1, 2)], remarks=[text])
     outcome = Outcome(1, 0, len(tries), text, [round_], [record], [Mark(1, "pods", text, True)])
     outcome.close(round_, len(tries))
@@ -71,7 +73,8 @@ def test_a_tolerated_outage_is_called_so() -> None:
 
 
 def test_a_tolerated_function_shows_every_message() -> None:
-    record, round_ = Record("c.py:f", 5, is_function=True), Round(1, 0)
+    record = Record("c.py:f", 5, is_function=True)
+    round_ = Round(1, 0, blows=[InjectedFault("kill", ["store-1"], False, 1, 1)])
     for at_s, problem in enumerate(["", "refused", "data was lost", ""]):
         record.note(at_s, at_s + 0.1, problem)
     outcome = Outcome(1, 0, rounds=[round_], checks=[record])
@@ -98,7 +101,9 @@ def test_an_outage_has_one_length_and_begins_with_its_fault() -> None:
 
 
 def test_an_object_that_cannot_be_read_is_not_what_users_felt() -> None:
-    cells = re.findall("<td.*?</td>", report.page(outcome_of(".x.", 5, f"{UNREADABLE} gave no answer")))
+    cells = re.findall(
+        "<td.*?</td>", report.page(outcome_of(".x.", 5, is_unreadable=True)).partition(">Rounds<")[2]
+    )
     assert ["failed for" in each for each in cells[3:5]] == [False, True]
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from balsa_launcher.errors import ClusterError
 from balsa_tools.chaos.application import run
+from balsa_tools.chaos.results.verdicts import FAILED, Verdict
 from balsa_tools.commands import chaos_port
 from tests.cluster.simulated.cluster import names_in
 
@@ -47,7 +48,7 @@ def test_the_program_is_led_to_a_temporary_store(sim, temporary, monkeypatch, is
         given.update(os.environ, spec=cluster.spec, application=application)
         if is_interrupted:
             raise KeyboardInterrupt
-        outcome.violations.append("It wrote twice.")
+        outcome.add_trial(Verdict(FAILED, "it wrote twice"), outcome.began, outcome.began)
 
     given = {}
     monkeypatch.setattr(run, "run", test_program)

@@ -104,7 +104,9 @@ def test_since_a_fault_only_what_is_new_counts(shop):
     shop.add(
         pod("web"), (50, '"GET /" 200'), (50, "error 1, as ever"), (5, '"GET /" 500'), (4, "error 2, as ever")
     )
-    assert shop.witness().since(NOW_S - 10) == ['new in the log of pod/web (5 s ago): "GET /" 500']
+    assert shop.witness().since(NOW_S - 10) == [
+        ('new in the log of pod/web (5 s ago): "GET /" 500', "GET 500")
+    ]
 
 
 def test_no_value_of_a_secret_is_shown_even_an_earlier_one(shop):

@@ -3,8 +3,9 @@
 import dataclasses
 from types import SimpleNamespace
 
+from balsa_store.client.request_record import Client, Operation, Request
 from balsa_tools.chaos.results.outcome import Outcome
-from balsa_tools.chaos.results.verdicts import FAILED, Verdict
+from balsa_tools.chaos.results.verdicts import FAILED, LogLine, Verdict
 from balsa_tools.evidence.mask import BY_SYNTAX
 from balsa_tools.evidence.masked_result import masked
 from balsa_tools.report import files
@@ -14,17 +15,19 @@ from balsa_tools.sweep.baseline import Difference
 
 def test_every_text_is_masked_except_the_replay_command():
     original = Outcome(1, 0.0, replay="balsa chaos --app 'shop --password=kept'")
-    original.verdicts.append(Verdict("client-cut", FAILED, "exited", seen=("password: hunter2",)))
+    request = Request(0.0, 0.0, "store-1", Client(""), "Put", (Operation("put", b"/a?password=hunter2"),))
+    original.verdicts.append(Verdict(FAILED, "exited", [request], log=[LogLine(0.0, 1, "password: hunter2")]))
     original.reached["AWS_SECRET=hunter2"] = 1
     result = masked(original, BY_SYNTAX)
     assert "hunter2" not in str(dataclasses.asdict(result))
     assert result.replay == original.replay
-    assert original.verdicts[0].seen == ("password: hunter2",)
+    assert original.verdicts[0].log[0].text == "password: hunter2"
+    assert result.verdicts[0].result is FAILED
 
 
 def test_a_sweep_masks_the_values_of_secrets_but_keeps_the_names_that_accept_matches():
     difference = Difference("differs", "configmap/postgres", "data.url", 'data.url is "postgres"')
-    finding = outcome.Finding(
+    finding = outcome.Deviation(
         "kill@1", "kill", "", [difference], [], "logged in as postgres", "--only kill@1"
     )
     observer = SimpleNamespace(secret_values={b"postgres"})

@@ -20,7 +20,7 @@ from balsa_tools.sweep.outcome import (
     NOT_RUN,
     SAME,
     UNCONFIRMED,
-    Finding,
+    Deviation,
     Outcome,
     Trial,
 )
@@ -138,7 +138,7 @@ def test_one_fault_stands_for_those_of_its_sort():
 
 def test_an_operators_log_stays_text_in_every_report():
     log = "<script>\x1b[31m\x00&"
-    finding = Finding(
+    finding = Deviation(
         "kill@1", "killed", "a.yaml", [Difference("missing", "a", text="a never appears")], [], log, "b"
     )
     outcome = Outcome(0, "op", ["create a"], [Trial("kill@1", "killed", DIFFERS)], [finding])

@@ -31,7 +31,7 @@ from balsa_tools.chaos.results.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outc
 from balsa_tools.chaos.syntax import words
 from balsa_tools.chaos.syntax.checks import COMMAND, PYTHON
 from balsa_tools.chaos.syntax.planned import Entry, Plan
-from balsa_tools.chaos.syntax.settings import OF_APP, REPEATED, SINGLE
+from balsa_tools.chaos.syntax.settings import OF_APP, REPEATED, SINGLE, SWITCHES
 from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.chaos.targets import aim
 from balsa_tools.chaos.workloads.default_plan import Target
@@ -79,6 +79,9 @@ def arguments(parser: ArgumentParser) -> None:
             f"--{flag}", dest=key, metavar=metavar, action="append", help=f"{text}; repeatable"
         )
     for name, (metavar, default, text) in SINGLE.items():
+        if name in SWITCHES:
+            parser.add_argument(f"--{name}", dest=name, action="store_const", const="true", help=text)
+            continue
         parser.add_argument(
             *(["-n"] if name == "namespace" else []),
             f"--{name}",
@@ -172,13 +175,7 @@ def _run_chaos(args: Namespace) -> int:
     results = Results(args, client, plan)
     outcome = _run_plan(results, client, plan, rounds, target)
     _add_replay(outcome, given, target)
-    lines = [
-        "",
-        *outcome.verdict_lines(),
-        *_checked_lines(outcome),
-        f"{outcome.headline}. {outcome.summary()}",
-    ]
-    return results.finish(outcome, lines)
+    return results.finish(outcome)
 
 
 def _lead_checks_to_store(client: ClusterClient) -> None:
@@ -190,11 +187,10 @@ def _lead_checks_to_store(client: ClusterClient) -> None:
 
 
 def _observe(args: Namespace, given: Settings) -> int:
-    from balsa_tools.chaos.observation import invariants
     from balsa_tools.chaos.observation.observe import Observation
 
     for name in (*given.single, *given.repeated, *(["dry-run"] if args.dry_run else [])):
-        if name not in ("minutes", "seed", "store-clients", "invariants"):
+        if name not in ("minutes", "seed", "store-clients", "invariants", "require-proof"):
             raise BadPlan(f"--observe injects nothing, so it takes no {name}")
     given.single.setdefault("minutes", str(plans.MAX_MINUTES))
     plan, client = plans.of(given), ClusterClient(*spec_file.existing())
@@ -202,15 +198,7 @@ def _observe(args: Namespace, given: Settings) -> int:
         _lead_checks_to_store(client)
     results = Results(args, client, plan)
     outcome = asyncio.run(Observation(client, plan, results.say, results.history).run())
-    return results.finish(
-        outcome,
-        ["", *invariants.held_lines(outcome), *_checked_lines(outcome)],
-        has_report=bool(args.report or outcome.violations),
-    )
-
-
-def _checked_lines(outcome: Outcome) -> list[str]:
-    return [*outcome.checked_lines(), *(f"  - {each}" for each in outcome.account_lines())]
+    return results.finish(outcome, has_report=bool(args.report or outcome.violations))
 
 
 def _add_replay(outcome: Outcome, given: Settings, target: Target | None) -> None:

@@ -22,7 +22,7 @@ from balsa_tools.commands import chaos_port, hints, up
 from balsa_tools.commands import run as run_command
 from balsa_tools.commands.chaos_results import Results
 
-_TAKEN = ("app", "command", "seed", "tolerate", "recover", "faults", "port")
+_TAKEN = ("app", "command", "seed", "tolerate", "recover", "faults", "port", "require-proof")
 _PATIENCE = "10s"
 
 
@@ -63,7 +63,7 @@ def test(args: Namespace, given: Settings) -> int:
         except KeyboardInterrupt:
             outcome.interrupted = True
         outcome.seconds = time.time() - outcome.began
-        return results.finish(outcome, ["", f"{outcome.headline}. {outcome.summary()}"])
+        return results.finish(outcome)
 
 
 def _store_settings(port: int) -> Namespace:

@@ -29,6 +29,7 @@ from balsa_launcher.lifecycle.manifests import Manifest
 from balsa_launcher.lifecycle.progress import Progress, error_line
 from balsa_launcher.supervisor import fork
 from balsa_store.client.errors import StoreError
+from balsa_tools.chaos.results import document
 from balsa_tools.chaos.results.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
 from balsa_tools.commands import hints, selection
 from balsa_tools.commands import run as run_command
@@ -163,6 +164,7 @@ def arguments(parser: ArgumentParser) -> None:
         action="store_true",
         help="exit with 0 even if --budget caused runs to be skipped",
     )
+    add("--require-proof", action="store_true", help="exit with 3 if any fault proves nothing")
     add(
         "--state",
         type=Path,
@@ -212,6 +214,7 @@ def _run_sweep_command(args: Namespace) -> int:
     state = args.state or (records.usual_state_file(settings) if math.isfinite(settings.budget_s) else None)
     settings = dataclasses.replace(settings, made_before=records.made_before(state) if state else ())
     outcome = Outcome(time.time(), settings.operator, may_be_incomplete=args.allow_incomplete)
+    outcome.requires_proof = args.require_proof
     outcome.accepted = records.accepted(args.accept) if args.accept else []
     observers: list[Observer] = []
     try:
@@ -370,6 +373,7 @@ def _replay(fault: str) -> str:
 def _print_outcome(args: Namespace, outcome: Outcome, written: Sequence[Path]) -> None:
     if args.output in output.FOR_PROGRAMS:
         whole = {"status": outcome.status, "runs": outcome.runs, **dataclasses.asdict(outcome)}
+        whole["verdicts"] = [document.of_verdict(verdict) for verdict in outcome.verdicts()]
         whole["causes"] = [[each.fault for each in group] for group in outcome.by_cause()]
         whole["to_accept"] = sorted({line for each in outcome.findings for line in each.signatures})
         output.print_document(whole, args.output)

@@ -26,7 +26,7 @@ from balsa_node.agent import environment
 from balsa_node.network import listening
 from balsa_node.runtime.leftovers import BUILT_IN
 from balsa_tools.evidence import edits, log_lines, routes, statuses
-from balsa_tools.evidence.log_lines import Logged, Quote
+from balsa_tools.evidence.log_lines import Logged, Quote, Sighting
 from balsa_tools.evidence.mask import Mask, values_of
 from balsa_tools.evidence.statuses import workload
 from balsa_tools.log_view import sources
@@ -104,7 +104,7 @@ class Witness:
         """Word the lines of `lasting_errors`, except for those that the text `printed` has."""
         return list(self._quotes(self.lasting_errors(pods), printed))
 
-    def since(self, began_s: float) -> list[str]:
+    def since(self, began_s: float) -> list[Sighting]:
         """Word what is new in the whole namespace since a moment at which all worked."""
         quotes = []
         for own in _by_workload(self.pods):
@@ -119,12 +119,15 @@ class Witness:
             for it in self.pods
             if not meta.is_deleting(it) and (not pod_rules.is_well(it) or meta.name_of(it) in loud)
         ]
-        return _shortened(
+        # Two replicas that log the same have the same gist.
+        quoted = {text: self.masked(quote.line.text) for text, quote in self._worded_quotes(chosen)}
+        texts = _shortened(
             self._restarts(self.pods, began_s),
-            self._quotes(chosen),
+            quoted,
             self._events([it for it in self.pods if not meta.is_deleting(it)], began_s),
             self._connections(suspects),
         )
+        return [Sighting(text, log_lines.shape(quoted.get(text, text)[:_MAX_QUOTED_CHARS])) for text in texts]
 
     def log(self, pods: Sequence[Object]) -> list[Logged]:
         """Return the latest lines of the first few pods, with those of their earlier runs."""
@@ -234,14 +237,21 @@ class Witness:
                     yield f"{asked}, but {source} has only {some(keys, _MAX_QUOTES)}"
 
     def _quotes(self, quotes: Iterable[Quote], printed: str = "", most: int = _MAX_QUOTES) -> Iterator[str]:
+        return (text for text, _ in self._worded_quotes(quotes, printed, most))
+
+    def _worded_quotes(
+        self, quotes: Iterable[Quote], printed: str = "", most: int = _MAX_QUOTES
+    ) -> Iterator[tuple[str, Quote]]:
         shown = log_lines.shape(printed)
         unsaid = (
             it for it in quotes if log_lines.shape(self.masked(it.line.text)[:_MAX_QUOTED_CHARS]) not in shown
         )
-        for line, times, is_new, _ in islice(unsaid, most):
+        for quote in islice(unsaid, most):
+            line, times, is_new, _ = quote
             when = statuses.ago(line.at_s, self.now_s)
             often = f"{times} like it, the last {when}" if times > 1 else when
-            yield f"{'new in' if is_new else 'in'} the log of pod/{line.pod} ({often}): {self.quoted(line.text)}"
+            place = f"{'new in' if is_new else 'in'} the log of pod/{line.pod}"
+            yield f"{place} ({often}): {self.quoted(line.text)}", quote
 
     def _events(self, pods: Sequence[Object], since_s: float, printed: str = "") -> Iterator[str]:
         found = statuses.warnings(self._listed("events") or (), pods, since_s)

@@ -57,6 +57,13 @@ class Quote(NamedTuple):
     weight: int  # 2 for an error in words, 1 for one at the level info or a bad status of HTTP, and else 0
 
 
+class Sighting(NamedTuple):
+    """A line of evidence. Lines with the same `gist` tell the same, for example about two replicas."""
+
+    text: str
+    gist: str
+
+
 def shape(text: str) -> str:
     # A bad status is marked, so that it keeps its place among the words.
     marked = _BAD_STATUS.sub(lambda found: f"{found[0]}\0", text)

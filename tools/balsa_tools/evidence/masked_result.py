@@ -7,6 +7,7 @@ import copy
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Collection
+from enum import Enum
 from typing import Any
 
 import msgspec
@@ -18,9 +19,12 @@ def masked[T](result: T, mask: Callable[[str], str], exempt: Collection[str] = R
     """Return a copy of a result with its texts masked, except those in fields with the `exempt` names."""
 
     def walk(value: Any) -> Any:
+        if isinstance(value, Enum):
+            return value
         if isinstance(value, str):
-            text = mask(value)
-            return value if text == value else text  # This keeps the type of an enum's member.
+            return mask(value)
+        if isinstance(value, bytes):  # such as the key of a recorded request
+            return mask(value.decode(errors="surrogateescape")).encode(errors="surrogateescape")
         if isinstance(value, dict):
             mapping = copy.copy(value)  # This keeps the type of a Counter.
             mapping.clear()

@@ -1,31 +1,48 @@
-"""The result of a sweep: its findings, the verdict on each fault, and the exit status that follows from them.
-Pure.
+"""The result of a sweep: how its runs have deviated from the baseline, the verdict on each fault, and the exit
+status that follows from them. Pure.
 """
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
 
 from balsa_launcher.wording import counted
 from balsa_tools.chaos.results.outcome import EXIT_HELD, EXIT_UNPROVEN, EXIT_VIOLATED
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, TOLERATED, UNPROVEN, Verdict
 from balsa_tools.sweep.baseline import Difference
 
-SAME, LATE, DIFFERS, UNREPEATED, UNCONFIRMED, NOT_REACHED, NOT_RUN = (
-    "same",
-    "same, but late",
-    "differs",
-    "differed once",
-    "differed, and was not repeated",
-    "its fault took no effect",
-    "not run",
-)
-COALESCED = "same as with the missed changes coalesced"
+
+class Ending(StrEnum):
+    """How the runs with one fault have ended, compared with the baseline."""
+
+    SAME = "same"
+    COALESCED = "same as with the missed changes coalesced"
+    LATE = "same, but late"
+    DIFFERS = "differs"
+    UNREPEATED = "differed once"
+    UNCONFIRMED = "differed, and was not repeated"
+    NOT_REACHED = "its fault took no effect"
+    NOT_RUN = "not run"
+
+
+SAME = Ending.SAME
+COALESCED = Ending.COALESCED
+LATE = Ending.LATE
+DIFFERS = Ending.DIFFERS
+UNREPEATED = Ending.UNREPEATED
+UNCONFIRMED = Ending.UNCONFIRMED
+NOT_REACHED = Ending.NOT_REACHED
+NOT_RUN = Ending.NOT_RUN
+_RESULTS = {SAME: HELD, COALESCED: HELD, LATE: HELD, DIFFERS: TOLERATED}  # Any other ending proves nothing.
 _SHOWN_UNCONFIRMED = 10  # the table of runs and the JSON list them all
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Deviation:
+    """The evidence of a failed verdict: how a run has differed from the baseline, and how to repeat it."""
+
     fault: str  # the name that --only takes; empty for a baseline run
     cause: str
     step: str
@@ -56,7 +73,7 @@ class Trial:
 
     fault: str
     cause: str
-    verdict: str = NOT_RUN
+    verdict: Ending = NOT_RUN
     seconds: float = 0.0
     lasting_name: str = ""
     unconfirmed: list[str] = field(default_factory=list)  # what differed, if no repetition has confirmed it
@@ -76,7 +93,7 @@ class Outcome:
     operator: str
     writes: list[str] = field(default_factory=list)  # the operator's writes in the baseline runs
     trials: list[Trial] = field(default_factory=list)
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[Deviation] = field(default_factory=list)
     slowest_recovery_s: float = 0.0
     restore_s: float = 0.0  # the median time of a restore
     seconds: float = 0.0
@@ -88,8 +105,9 @@ class Outcome:
     is_interrupted: bool = False
     problem: str = ""  # why nothing could be tried
     ruled_out: dict[str, str] = field(default_factory=dict)  # why a kind of fault was not tried
+    requires_proof: bool = False  # Any `?` makes the sweep inconclusive.
 
-    def count(self, *verdicts: str) -> int:
+    def count(self, *verdicts: Ending) -> int:
         return sum(each.verdict in verdicts for each in self.trials)
 
     @property
@@ -97,14 +115,28 @@ class Outcome:
         """Count the faults that were injected."""
         return len(self.trials) - self.count(NOT_RUN, NOT_REACHED)
 
-    def is_accepted(self, finding: Finding) -> bool:
+    def is_accepted(self, finding: Deviation) -> bool:
         return all(any(_glob_match(line, each) for line in self.accepted) for each in finding.signatures)
 
-    def by_cause(self) -> list[list[Finding]]:
+    def verdicts(self) -> list[Verdict]:
+        """Return the verdict on the baseline run, and one for each trial. Accepted deviations are tolerated."""
+        unaccepted = {found.fault: found for found in self.findings if not self.is_accepted(found)}
+        baseline = Trial("", "without any fault", DIFFERS if "" in unaccepted else SAME)
+        verdicts = []
+        for trial in (baseline, *self.trials):
+            if deviation := unaccepted.get(trial.fault):
+                verdict = Verdict(FAILED, deviation.differences[0].text)
+            else:
+                text = "accepted" if trial.verdict is DIFFERS else trial.summary
+                verdict = Verdict(_RESULTS.get(trial.verdict, UNPROVEN), text)
+            verdicts.append(replace(verdict, fault=trial.fault, label=trial.cause))
+        return verdicts
+
+    def by_cause(self) -> list[list[Deviation]]:
         """Group the findings that the user has not accepted by their cause: the write that the operator added or
         left out, or else their first difference from the baseline.
         """
-        groups: list[list[Finding]] = []
+        groups: list[list[Deviation]] = []
         for each in (one for one in self.findings if not self.is_accepted(one)):
             group = next((group for group in groups if _has_one_cause(group[0], each)), None)
             if group is None:
@@ -128,7 +160,14 @@ class Outcome:
             return "a run differed, and was not repeated"
         if self.count(NOT_RUN) and (self.is_interrupted or not self.may_be_incomplete):
             return f"only {self.runs} of {counted(len(self.trials), 'run')} were made"
-        return "most faults took no effect" if self.count(NOT_REACHED) > self.runs else ""
+        if self.count(NOT_REACHED) > self.runs:
+            return "most faults took no effect"
+        unproven = (
+            sum(verdict.result is UNPROVEN for verdict in self.verdicts()) if self.requires_proof else 0
+        )
+        return (
+            f"{counted(unproven, 'fault')} proved nothing, which --require-proof forbids" if unproven else ""
+        )
 
     @property
     def headline(self) -> str:
@@ -186,7 +225,7 @@ def _glob_match(line: str, signature: str) -> bool:
     return re.fullmatch(".*".join(map(re.escape, line.split("*"))), signature) is not None
 
 
-def _has_one_cause(one: Finding, other: Finding) -> bool:
+def _has_one_cause(one: Deviation, other: Deviation) -> bool:
     """Tell whether two failures of the operator have the same cause: the same write added or left out, where both
     name one, or else the same first difference from the baseline. The write is preferred, since one difference,
     such as an object that is left over or recreated, can have several causes.

@@ -24,7 +24,7 @@ from balsa_tools.sweep.faults import Fault
 from balsa_tools.sweep.fields import Ignored
 from balsa_tools.sweep.invariants import VIOLATED
 from balsa_tools.sweep.names import Names
-from balsa_tools.sweep.outcome import Finding, Outcome, Trial
+from balsa_tools.sweep.outcome import Deviation, Outcome, Trial
 from balsa_tools.sweep.run import RESTLESS, SILENT, Result
 from balsa_tools.sweep.settings import BadPlan, Settings, Unproven
 from balsa_tools.sweep.stage import Stage
@@ -161,7 +161,7 @@ class Sweep:
         left_s = min(taken_s / done * (total - done), self._settings.budget_s - taken_s)
         return f"{line}, about {f'{left_s / 60:.0f} min' if left_s > 90 else f'{left_s:.0f} s'} left"
 
-    async def _try_fault(self, stage: Stage, fault: Fault) -> str:
+    async def _try_fault(self, stage: Stage, fault: Fault) -> outcome.Ending:
         result = await self._run(stage, fault, self._settings.settle_s)
         if not _is_valid(result):
             if fault not in self._missed:
@@ -176,7 +176,7 @@ class Sweep:
         )
         return outcome.UNCONFIRMED
 
-    async def _confirm_by_repeating(self, stage: Stage, fault: Fault, first: Result) -> str:
+    async def _confirm_by_repeating(self, stage: Stage, fault: Fault, first: Result) -> outcome.Ending:
         is_known = any(set(first.differences) <= set(each.differences) for each in self._found.findings)
         may_heal = any(each.kind != REMADE for each in first.differences)
         waits = may_heal and (fault.family in self._recovers_late or not is_known)
@@ -235,7 +235,7 @@ class Sweep:
         lines = list(writes.lines(result.writes, self._kinds))
         if len(lines) > 2 * SHOWN_WRITES:
             lines[SHOWN_WRITES:-SHOWN_WRITES] = [f"… {len(lines) - 2 * SHOWN_WRITES:,} more"]
-        finding = Finding(
+        finding = Deviation(
             name,
             cause,
             result.step,

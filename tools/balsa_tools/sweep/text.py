@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from textwrap import indent
 
+from balsa_tools.chaos.results.outcome import EXIT_UNPROVEN
 from balsa_tools.report.markup import printable
-from balsa_tools.sweep.outcome import Finding, Outcome
+from balsa_tools.sweep.outcome import Deviation, Outcome
 
 SHOWN_DIFFERENCES, SHOWN_WRITES, SHOWN_LOG_LINES = 5, 12, 10
 _SHOWN_SIGNATURES = 12  # the report and the JSON list them all
@@ -26,13 +27,15 @@ def lines(outcome: Outcome) -> Iterator[str]:
         accepting = dict.fromkeys(line for each in (first, *others) for line in each.signatures)
         yield from (printable(f"  to accept: {each}") for each in list(accepting)[:_SHOWN_SIGNATURES])
     yield from (printable(f"! {each}") for each in outcome.remarks())
+    if outcome.requires_proof and outcome.status == EXIT_UNPROVEN:
+        yield printable(f"? inconclusive: {outcome.doubt}")
     yield from (f"note: {each}" for each in outcome.notes())
     if outcome.unused_rights:
         yield "rights that the operator never used:"
         yield from (printable(f"  {each}") for each in outcome.unused_rights)
 
 
-def details(finding: Finding, most_writes: int = 0, most_log_lines: int = 0) -> str:
+def details(finding: Deviation, most_writes: int = 0, most_log_lines: int = 0) -> str:
     """Return the lines below a finding's headline: further differences, the operator's writes and its log."""
     more = [f"and {each.text}" for each in finding.differences[1:]]
     if len(more) > SHOWN_DIFFERENCES:

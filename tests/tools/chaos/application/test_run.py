@@ -277,5 +277,5 @@ class FailsItsCommand(Service):
 )
 async def test_what_cannot_be_tested_is_not_called_right(chaos, program, reason):
     outcome = await chaos.test(program, "stale-read")
-    assert reason in outcome.doubts[0]
+    assert reason in outcome.doubts[0].text
     assert outcome.status == 3

@@ -118,7 +118,7 @@ async def test_a_store_that_stays_away_is_a_doubt(cluster):
     await asyncio.sleep(2)
     await cluster.members[0].kill()
     await check.verify()
-    assert outcome.doubts == [
+    assert [doubt.text for doubt in outcome.doubts] == [
         "The store's history could not be checked to its end: m1 did not answer within 30 s."
     ]
     assert (outcome.violations, outcome.linearizable_operations > 0) == ([], True)
@@ -130,7 +130,7 @@ async def test_an_observation_that_ends_without_a_store_proves_nothing(cluster):
     await asyncio.sleep(2)
     await cluster.members[0].kill()
     await check.close()
-    assert (outcome.status, "could not check" in outcome.doubts[0]) == (3, True)
+    assert (outcome.status, "could not check" in outcome.doubts[0].text) == (3, True)
     assert "failed or had no answer" in outcome.account_lines()[-1]
 
 

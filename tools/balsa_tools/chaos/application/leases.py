@@ -13,8 +13,9 @@ from collections.abc import Collection, Sequence
 from balsa_store.client.request_record import EXPIRED, Request
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Habits, Window, shape
-from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.trace import Change, History, Write
+from balsa_tools.chaos.results.verdicts import Verdict
 
 _IN_FLIGHT_S = 1.0  # A write that arrives this soon after the silence may have been sent before the expiry.
 _MARGIN = 1.5  # A write counts as absent after this many times its longest interval.
@@ -62,7 +63,7 @@ def judge_role(
     requests: Sequence[Request],
     habits: Habits,
     own: Collection[bytes],
-) -> Judgement:
+) -> Verdict:
     """Judge the requests after a role's key has expired. `own` has the families that depend on the role."""
     later = [write for write in trace.writes(requests) if write.revision > expiry.revision]
     regained = next((write for write in later if write.lease and shape(write.key) == shape(role.key)), None)
@@ -109,7 +110,7 @@ def timers_s(habits: Habits, own: Collection[bytes]) -> dict[bytes, float]:
     return {family: rhythm_s for family, rhythm_s in rhythms_s.items() if rhythm_s}
 
 
-def judge_second_term(role: Write, idle: Window, habits: Habits, own: Collection[bytes]) -> Judgement | None:
+def judge_second_term(role: Write, idle: Window, habits: Habits, own: Collection[bytes]) -> Verdict | None:
     """Return a bug if the timer of an expired role still runs beside that of the role's next term."""
     unfenced = [write for write in trace.writes(idle.requests) if not write.compared_keys() - {write.key}]
     for family, rhythm_s in timers_s(habits, own).items():
@@ -156,7 +157,7 @@ def _is_claimed(write: Write, taken: Sequence[Write], history: History) -> bool:
 
 def judge_claim(
     claim: Write, expiry: Change, requests: Sequence[Request], habits: Habits, own: Collection[bytes]
-) -> Judgement:
+) -> Verdict:
     """Judge the requests after a claim has expired. `own` has the families that are written under a claim."""
     writes = trace.writes(requests)
     taken = [

@@ -9,13 +9,14 @@ from __future__ import annotations
 from balsa_store.client.request_record import COMPARE_FAILED
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Habits, Window
-from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.trace import Change, History, Read, Write
+from balsa_tools.chaos.results.verdicts import Verdict
 
 _FIX = "read linearizably, which is the default, wherever the program needs its own or the latest write."
 
 
-def judge(window: Window, habits: Habits) -> Judgement:
+def judge(window: Window, habits: Habits) -> Verdict:
     history = habits.history
     writes = trace.writes(window.requests)
     served = [

@@ -11,8 +11,9 @@ import re
 
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Habits, Window
-from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.trace import History, Write
+from balsa_tools.chaos.results.verdicts import Verdict
 
 _NUMBER = re.compile(rb"-?\d{1,30}")
 # This matches the number in /jobs/17 or /job17, but not the digits within a random name such as 3f17a2.
@@ -26,7 +27,7 @@ _FIX_STEP = (
 _FIX_KEY = "choose the key once, before the first attempt, and write it only if it does not exist yet."
 
 
-def judge(lost: Write, window: Window, habits: Habits) -> Judgement:
+def judge(lost: Write, window: Window, habits: Habits) -> Verdict:
     history = habits.history
     family = habits.family(lost.key)
     all_writes = trace.writes(window.requests)
@@ -62,7 +63,7 @@ def judge(lost: Write, window: Window, habits: Habits) -> Judgement:
     )
 
 
-def _judge_second_key(lost: Write, again: Write, window: Window, habits: Habits) -> Judgement:
+def _judge_second_key(lost: Write, again: Write, window: Window, habits: Habits) -> Verdict:
     text = f"{_lost(lost)}, and it stored the same value as {shown(again.key)} at rev {again.revision}"
     requests = [lost.request, again.request]
     if window.failure is not None:
@@ -73,7 +74,7 @@ def _judge_second_key(lost: Write, again: Write, window: Window, habits: Habits)
 
 def _judge_second_step(
     lost: Write, later: list[Write], window: Window, habits: Habits, *, is_surplus: bool
-) -> Judgement:
+) -> Verdict:
     history = habits.history
     step = _steps(lost, history)
     repetition = next((write for write in later if step & _steps(write, history)), None)

@@ -7,20 +7,20 @@ import random
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.store_access import StoreAccess
-from balsa_store.client import StoreError, request_text
+from balsa_store.client import StoreError
 from balsa_tools.chaos.application import trials
 from balsa_tools.chaos.application.habits import Habits, Window
-from balsa_tools.chaos.application.judgement import Judgement
 from balsa_tools.chaos.application.stage import Stage
 from balsa_tools.chaos.application.trials import Trial, Trials
 from balsa_tools.chaos.probes import command_probe
-from balsa_tools.chaos.results.outcome import InjectedFault, Outcome, Round
-from balsa_tools.chaos.results.verdicts import FAILED, HELD, SIGNS, UNPROVEN, Verdict
+from balsa_tools.chaos.results import terminal
+from balsa_tools.chaos.results.outcome import Outcome
+from balsa_tools.chaos.results.verdicts import HELD, UNPROVEN, Omission, Verdict
 from balsa_tools.chaos.syntax import checks
 from balsa_tools.report.markup import printable
 
@@ -67,7 +67,7 @@ async def run(
         first: BaseException = errors
         while isinstance(first, BaseExceptionGroup):
             first = first.exceptions[0]
-        outcome.doubts.append(printable(str(first)))
+        outcome.add_doubt(printable(str(first)))
 
 
 class _Run:
@@ -90,7 +90,7 @@ class _Run:
         plan = Trials(stage, await self._observe(), observed_from_s, self._application.patience_s)
         chosen = [trial for trial in plan.all() if trial.kind in self._application.kinds]
         random.Random(self._outcome.seed).shuffle(chosen)
-        self._outcome.not_checked += [*self._unused(chosen), *plan.untried]
+        self._outcome.not_tested += [*self._unused(chosen), *plan.untried]
         if not chosen:
             raise ClusterError(
                 "No fault found anything to strike. Give a command that exercises the program after --."
@@ -142,35 +142,21 @@ class _Run:
         lines = self._stage.program.last_lines()
         return "\n    ".join([f"{text} The program's last output:", *lines]) if lines else text
 
-    def _unused(self, chosen: list[Trial]) -> Iterator[str]:
+    def _unused(self, chosen: list[Trial]) -> Iterator[Omission]:
         for kind, habit in _UNUSED.items():
             if kind in self._application.kinds and all(trial.kind != kind for trial in chosen):
-                yield f"{kind}, because the program showed no {habit}"
+                yield Omission(kind, f"the program showed no {habit}")
 
-    async def _try(self, trial: Trial) -> Judgement:
+    async def _try(self, trial: Trial) -> Verdict:
         outcome = self._outcome
         self._stage.forget_details()
-        round_ = Round(len(outcome.rounds) + 1, time.time() - outcome.began)
+        began_s = time.time()
         judgement = await trial.run()
-        round_.to_s = time.time() - outcome.began
-        round_.blows.append(InjectedFault(str(trial), ["the program"], False, round_.from_s, round_.to_s))
-        outcome.rounds.append(round_)
-        seen = (*map(request_text.line, judgement.requests), *filter(None, [judgement.advice]))
-        verdict = Verdict(
-            trial.kind,
-            judgement.result,
-            printable(judgement.text),
-            str(trial),
-            round=round_.number,
-            seen=seen,
-        )
-        outcome.verdicts.append(verdict)
-        if verdict.result == FAILED:
-            outcome.violations.append(f"In round {round_.number}, with {trial}, {verdict.text}.")
-        self._say("\n      ".join([f"  {SIGNS[verdict.result]} {verdict.title}: {verdict.text}", *seen]))
+        verdict = replace(judgement, fault=trial.kind, label=str(trial))
+        self._say(terminal.trial(outcome.add_trial(verdict, began_s, time.time())))
         return judgement
 
-    async def _recover(self, judgement: Judgement) -> None:
+    async def _recover(self, judgement: Verdict) -> None:
         """Make sure that the next trial begins with a program that works, so that it is not blamed for this one."""
         stage = self._stage
         seems_well = judgement.result == HELD and stage.program.status is None

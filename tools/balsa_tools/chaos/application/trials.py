@@ -15,11 +15,11 @@ from balsa_store.client import StoreError
 from balsa_store.client.request_record import Request
 from balsa_tools.chaos.application import leases, reads, retries, trace, watches
 from balsa_tools.chaos.application.habits import Habits, Window, shape
-from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.stage import OBSERVATION_S, Stage
 from balsa_tools.chaos.application.trace import Change, Write
 from balsa_tools.chaos.application.watches import Watch
-from balsa_tools.chaos.results.verdicts import FAILED, HELD
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, Omission, Verdict
 
 LOSE_REPLY, STALE_READ, COMPACT_WATCH = "lose-reply", "stale-read", "compact-watch"
 DELAY_WATCH, EXPIRE_LEASE, CLIENT_CUT = "delay-watch", "expire-lease", "client-cut"
@@ -40,7 +40,7 @@ _EXITED = passed("it exited, and was started again")
 class Trial:
     kind: str
     subject: bytes
-    run: Callable[[], Awaitable[Judgement]]
+    run: Callable[[], Awaitable[Verdict]]
 
     def __str__(self) -> str:
         return f"{self.kind} {shown(self.subject)}" if self.subject else self.kind
@@ -62,7 +62,7 @@ class Trials:
         self._listed = [
             watch for watch in self._watches.values() if watches.list_before(watch, stage.requests)
         ]
-        self.untried: list[str] = []
+        self.untried: list[Omission] = []
 
     def all(self) -> Iterator[Trial]:
         habits = self._habits
@@ -85,12 +85,14 @@ class Trials:
 
     def _first[Aim](self, aims: list[Aim], most: int, kind: str, what: str) -> list[Aim]:
         if len(aims) > most:
-            self.untried.append(f"{kind} was aimed at only {most} of the program's {len(aims)} {what}")
+            self.untried.append(
+                Omission(f"{kind} at other {what}", f"a run aims at only {most} of {len(aims)}")
+            )
         return aims[:most]
 
     # ---- writes and reads
 
-    async def _lose_reply_twice(self, prefix: bytes) -> Judgement:
+    async def _lose_reply_twice(self, prefix: bytes) -> Verdict:
         """Counts and times can mislead by chance, so only a bug that shows twice is reported."""
         first = await self._lose_reply(prefix)
         if first.result != FAILED:
@@ -102,7 +104,7 @@ class Trials:
                 return first
         return doubt(f"{first.text}; but that did not happen again", "repeat the run.", first.requests)
 
-    async def _lose_reply(self, prefix: bytes) -> Judgement:
+    async def _lose_reply(self, prefix: bytes) -> Verdict:
         window = await self._drive_under(LOSE_REPLY, prefix, lambda requests: _struck(requests, LOSE_REPLY))
         lost = [
             write
@@ -122,7 +124,7 @@ class Trials:
             window = window.followed_by(await self._stage.idle(max(0.0, until_s - time.time())))
         return retries.judge(lost[0], window, self._habits)
 
-    async def _stale_read(self) -> Judgement:
+    async def _stale_read(self) -> Verdict:
         window = await self._drive_under(STALE_READ, b"", lambda requests: _struck(requests, STALE_READ))
         if not _struck(window.requests, STALE_READ):
             return doubt(
@@ -182,7 +184,7 @@ class Trials:
 
     # ---- watches
 
-    async def _compact_watch(self, usual: Watch) -> Judgement:
+    async def _compact_watch(self, usual: Watch) -> Verdict:
         stage = self._stage
         if not await stage.until(lambda: self._open(usual), _REACTION_S):
             return doubt("the program did not have that watch again", "repeat the run.")
@@ -201,11 +203,11 @@ class Trials:
             "the store did not advance, so nothing could be compacted", "give a command that writes keys."
         )
 
-    async def _after_break(self, watch: Watch) -> Judgement:
+    async def _after_break(self, watch: Watch) -> Verdict:
         stage = self._stage
         revision = stage.history.revision
 
-        def judgement() -> Judgement:
+        def judgement() -> Verdict:
             if stage.program.status is not None:
                 return _EXITED
             return watches.judge_break(self._now(watch), stage.requests, stage.history, revision)
@@ -213,7 +215,7 @@ class Trials:
         await stage.until(lambda: judgement().result == HELD, self._patience_s)
         return judgement()
 
-    async def _delay_watch(self, usual: Watch) -> Judgement:
+    async def _delay_watch(self, usual: Watch) -> Verdict:
         stage = self._stage
         await stage.prepare()
         await stage.revoke_leases()
@@ -232,7 +234,7 @@ class Trials:
         if not await stage.until(lambda: self._created(usual), _REACTION_S):
             return doubt("the program did not create that watch again", "repeat the run.")
 
-        def judgement() -> Judgement:
+        def judgement() -> Verdict:
             return watches.judge_start(self._created(usual)[0], stage.requests, stage.history)
 
         # A program that lists the keys periodically closes the gap by itself.
@@ -256,7 +258,7 @@ class Trials:
     def _held_roles(self) -> list[Write]:
         return leases.roles(self._stage.requests, self._stage.history, time.time())
 
-    async def _expire_roles(self) -> Judgement:
+    async def _expire_roles(self) -> Verdict:
         stage = self._stage
         ttl_s = max(leases.ttl_s(role.lease, stage.requests) for role in self._held_roles() or self._roles)
         if ttl_s > MAX_TTL_S:
@@ -277,7 +279,7 @@ class Trials:
                 return doubt("its lease did not expire", "let no other process renew it.")
         healed_s = time.time()
 
-        def judgement() -> Judgement:
+        def judgement() -> Verdict:
             judgements = [
                 leases.judge_role(role, expiry, healed_s, stage.requests, self._habits, own)
                 for role in roles
@@ -335,7 +337,7 @@ class Trials:
     def _expiry(self, put: Write) -> Change | None:
         return self._stage.history.deletion(put.key, put.revision)
 
-    async def _expire_claim(self, family: bytes, own: Collection[bytes]) -> Judgement:
+    async def _expire_claim(self, family: bytes, own: Collection[bytes]) -> Verdict:
         stage = self._stage
         habits = self._habits
         ttl_s = leases.ttl_s(habits.families[family][-1].lease, [*habits.requests, *stage.requests])
@@ -363,7 +365,7 @@ class Trials:
 
     # ---- the connection
 
-    async def _cut(self) -> Judgement:
+    async def _cut(self) -> Verdict:
         stage = self._stage
         broken = [watch for usual in self._watches.values() for watch in self._open(usual)]
         async with asyncio.TaskGroup() as tasks, stage.fault(CLIENT_CUT):

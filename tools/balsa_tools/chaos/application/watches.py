@@ -11,8 +11,9 @@ from dataclasses import dataclass
 
 from balsa_store.client.request_record import COMPACTED, OK, WATCH_CREATE, WATCH_END, Operation, Request
 from balsa_tools.chaos.application import trace
-from balsa_tools.chaos.application.judgement import Judgement, bug, doubt, passed, shown
+from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.trace import Change, History, Read
+from balsa_tools.chaos.results.verdicts import Verdict
 
 _FIX_GAP = "start the watch at the revision in the list's header plus one."
 _FIX_COMPACTED = (
@@ -90,7 +91,7 @@ def _missed(keys: Operation, changes: Sequence[Change], requests: Sequence[Reque
     ]
 
 
-def judge_start(watch: Watch, requests: Sequence[Request], history: History) -> Judgement:
+def judge_start(watch: Watch, requests: Sequence[Request], history: History) -> Verdict:
     """Judge a watch whose creation was delayed."""
     listing = list_before(watch, requests)
     if listing is None:
@@ -108,7 +109,7 @@ def judge_start(watch: Watch, requests: Sequence[Request], history: History) -> 
     return doubt(f"{text}, but nobody wrote in between", check, [listing.request, watch.creation])
 
 
-def judge_break(watch: Watch, requests: Sequence[Request], history: History, last_revision: int) -> Judgement:
+def judge_break(watch: Watch, requests: Sequence[Request], history: History, last_revision: int) -> Verdict:
     """Judge what followed the end of a watch, with the changes up to `last_revision`."""
     assert watch.end is not None
     ended_s = watch.end.time_s

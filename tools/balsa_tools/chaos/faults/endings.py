@@ -12,7 +12,8 @@ from balsa_control_plane.client.client import Client
 from balsa_control_plane.client.errors import ClientError
 from balsa_control_plane.client.gvr import PODS
 from balsa_control_plane.client.types import DELETED
-from balsa_tools.chaos.faults.fault_kind import Finding
+from balsa_tools.chaos.faults.fault_kind import failed, inconclusive
+from balsa_tools.chaos.results.verdicts import Verdict
 
 _KILLED = 137  # the exit code after SIGKILL
 _DEFAULT_GRACE_S = 30
@@ -28,7 +29,7 @@ class Endings:
         self._watching = asyncio.create_task(self._record_pod_deletions(client, namespace, version))
         self._watching.add_done_callback(lambda _: self._changed.set())
 
-    async def wait(self, uids: Collection[str], slack_s: float) -> Finding | None:
+    async def wait(self, uids: Collection[str], slack_s: float) -> Verdict | None:
         """Wait until the pods with these UIDs are gone, for `slack_s` more than their grace period, and describe
         the first that did not end by itself.
         """
@@ -36,13 +37,13 @@ class Endings:
             async with asyncio.timeout(max((grace_s(self.pods[each]) for each in uids), default=0) + slack_s):
                 while not (found := self._find_killed_pod(uids)) and set(uids) - self.ended.keys():
                     if self._watching.done():
-                        return Finding("the end of its pods could not be watched", is_violation=False)
+                        return inconclusive("the end of its pods could not be watched")
                     self._changed.clear()
                     await self._changed.wait()
                 return found
         except TimeoutError:
             left = self.pods[min(set(uids) - self.ended.keys())]
-            return Finding(f"pod/{meta.name_of(left)} still exists {slack_s:g} s after its grace period")
+            return failed(f"pod/{meta.name_of(left)} still exists {slack_s:g} s after its grace period")
         finally:
             self.close()
 
@@ -50,7 +51,7 @@ class Endings:
         """Stop watching."""
         self._watching.cancel()
 
-    def _find_killed_pod(self, uids: Collection[str]) -> Finding | None:
+    def _find_killed_pod(self, uids: Collection[str]) -> Verdict | None:
         return next(filter(None, (_killed(pod) for uid, pod in self.ended.items() if uid in uids)), None)
 
     async def _record_pod_deletions(self, client: Client, namespace: str, version: str) -> None:
@@ -68,7 +69,7 @@ def grace_s(pod: meta.Object) -> int:
     return int(pod["spec"].get("terminationGracePeriodSeconds", _DEFAULT_GRACE_S))
 
 
-def _killed(pod: meta.Object) -> Finding | None:
+def _killed(pod: meta.Object) -> Verdict | None:
     """Describe a container of a deleted pod that had to be killed at the end of its grace period."""
     for each in meta.nested(pod, "status", "containerStatuses", default=()):
         end = meta.nested(each, "state", "terminated", default={})
@@ -76,5 +77,5 @@ def _killed(pod: meta.Object) -> Finding | None:
             text = (
                 f"the container {each['name']} was killed at the end of its grace period of {grace_s(pod)} s"
             )
-            return Finding(text, "Make it exit on SIGTERM, or give it more time if it does.")
+            return failed(text, "Make it exit on SIGTERM, or give it more time if it does.")
     return None

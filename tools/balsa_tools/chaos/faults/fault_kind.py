@@ -20,6 +20,7 @@ from balsa_tools.chaos.faults.remedies import Placement
 from balsa_tools.chaos.faults.scene import Scene
 from balsa_tools.chaos.probes.routing import Traffic
 from balsa_tools.chaos.results.outcome import Outcome
+from balsa_tools.chaos.results.verdicts import FAILED, TOLERATED, UNPROVEN, Verdict
 from balsa_tools.chaos.syntax.planned import Entry, Plan, Strike
 from balsa_tools.chaos.targets import aim
 from balsa_tools.chaos.targets.aim import Traits
@@ -47,27 +48,24 @@ class Landing:
     chosen: Callable[[list[str]], object] = lambda _: None
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """What went wrong with a fault, apart from failed checks. If the application is not to blame, the run only
-    proves less.
-    """
-
-    text: str
-    remedy: str = ""
-    is_violation: bool = True
-    is_doubt: bool = True  # without a violation: the whole run proves nothing, and not only its round
-    is_warning: bool = False  # without a violation: it names a weakness, and its round is tolerated
+def failed(text: str, remedy: str = "", cause: str = "") -> Verdict:
+    """Conclude that the application has mishandled a fault, apart from failed checks."""
+    return Verdict(FAILED, text, advice=remedy, cause=cause)
 
 
-def unproven(text: str, remedy: str = "") -> Finding:
-    """Make the finding that a fault has shown nothing."""
-    return Finding(text, remedy, is_violation=False, is_doubt=False)
+def unproven(text: str, remedy: str = "") -> Verdict:
+    """Conclude that a fault has shown nothing."""
+    return Verdict(UNPROVEN, text, advice=remedy)
 
 
-def warning(text: str, remedy: str) -> Finding:
-    """Make the finding of a weakness that a sound application may have on purpose."""
-    return Finding(text, remedy, is_violation=False, is_doubt=False, is_warning=True)
+def inconclusive(text: str) -> Verdict:
+    """Conclude that a fault went wrong without the application's fault, so that the whole run proves nothing."""
+    return Verdict(UNPROVEN, text, doubts_run=True)
+
+
+def warning(text: str, remedy: str) -> Verdict:
+    """Name a weakness that a sound application may have on purpose."""
+    return Verdict(TOLERATED, text, advice=remedy, is_warning=True)
 
 
 class FaultKind:
@@ -97,7 +95,7 @@ class FaultKind:
         self.ended_s: float | None = None  # if it has lasted longer than planned
         self.stopped: list[str] = []  # the pods that it has ended
         self.was_in_vain = False  # it has begun, and has done nothing
-        self.later: asyncio.Task[Finding | None] | None = None  # what is known only after its round
+        self.later: asyncio.Task[Verdict | None] | None = None  # what is known only after its round
         self._lease, self._machine = 0, ""
         self._silenced: list[str] = []
 
@@ -167,7 +165,7 @@ class FaultKind:
         callers = sorted(name for each in keys for name in self.scene.fragile.get(each, ()))
         return f"{callers[0].partition('/')[2]} did not recover from its restart" if callers else ""
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Wait until the fault is over, and return what went wrong with it."""
         await asyncio.sleep(self.strike.for_s)
         self._stop_avoiding_silenced()
@@ -185,7 +183,7 @@ class FaultKind:
         """Tell whether it is clear, before the time to recover is over, that more waiting will not help."""
         return False
 
-    async def diagnose(self, why: str) -> Finding | None:
+    async def diagnose(self, why: str) -> Verdict | None:
         """Say what the time after the fault has shown. `why` is what has not recovered, or ""."""
         return None
 
@@ -206,7 +204,7 @@ class FaultKind:
         """List what shows that the fault took effect and was survived, apart from the checks."""
         return []
 
-    def conclude(self) -> Finding | None:
+    def conclude(self) -> Verdict | None:
         """Return what has gone wrong after the fault was over, once the round has ended."""
         return None
 

@@ -21,9 +21,10 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.wording import counted, elapsed, join_with_and
 from balsa_tools.chaos.faults import lost_pods, strikes, time_skip
 from balsa_tools.chaos.faults.lost_pods import Fate, Stage, View
+from balsa_tools.chaos.results.verdicts import Omission
 from balsa_tools.chaos.targets import aim
 
-UNSYNCED_DATA = "the loss of unsynced data, because a lost node's disk keeps all that was written"
+UNSYNCED_DATA = Omission("the loss of unsynced data", "a lost node's disk keeps all that was written")
 KIND = "node-loss"
 _POLL_S, _IDLE_POLL_S = 0.2, 1.0
 _DEFAULT_GRACE = "50s"  # of the controller manager's --node-monitor-grace-period

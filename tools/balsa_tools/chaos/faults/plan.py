@@ -24,7 +24,7 @@ from balsa_launcher.faults.kinds import (
 from balsa_tools.chaos.faults import catalog
 from balsa_tools.chaos.syntax import checks, words
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, Entry, Plan
-from balsa_tools.chaos.syntax.settings import REPEATED, SINGLE
+from balsa_tools.chaos.syntax.settings import REPEATED, SINGLE, SWITCHES
 from balsa_tools.chaos.syntax.words import BadPlan, Span, skip_seconds
 
 MAX_MINUTES = 24 * 60
@@ -47,11 +47,12 @@ class Settings:
     def replay(self, rounds: int | None, program: str = "balsa") -> str:
         """Return the command line that repeats this run with so many rounds. `program` may select a cluster."""
         single = self.single | ({} if rounds is None else {"rounds": str(max(rounds, 1))})
-        pairs = [(name, value) for name, value in single.items() if name != "minutes"]
+        pairs = [(name, value) for name, value in single.items() if name not in ("minutes", *SWITCHES)]
         pairs += [(REPEATED[name][0], each) for name, values in self.repeated.items() for each in values]
         flags = [
             f"--{name} {shlex.quote(value)}" for name, value in pairs if name not in ("workload", "command")
         ]
+        flags += [f"--{name}" for name in SWITCHES if single.get(name) == "true"]
         workload = [shlex.quote(single["workload"])] if single.get("workload") else []
         command = ["--", shlex.join(words.split(single["command"]))] if "command" in single else []
         return " ".join([program, "chaos", *workload, *flags, *command])
@@ -86,6 +87,7 @@ def of(settings: Settings) -> Plan:
         store_compaction=words.choice(
             "store-compaction", given["store-compaction"], ("auto", "always", "never")
         ),
+        requires_proof=words.choice("require-proof", given["require-proof"], ("true", "false")) == "true",
     )
 
 
@@ -198,6 +200,6 @@ def _line(key: str, item: Any) -> str:
 def _as_text(key: str, value: Any) -> str:
     if not isinstance(value, str | int | float):
         raise BadPlan(f"a value of {key} is neither a text nor a number")
-    if key == "leader" and isinstance(value, str):  # which may be `yes`
+    if key in ("leader", *SWITCHES) and isinstance(value, str):  # which may be `yes`
         value = yaml_text.resolve(value)
     return str(value).lower() if isinstance(value, bool) else str(value)

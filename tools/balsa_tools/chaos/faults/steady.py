@@ -20,7 +20,7 @@ from balsa_launcher.health import machine_status
 from balsa_launcher.wording import failed_checks
 from balsa_tools.chaos.faults import strikes
 from balsa_tools.chaos.probes import probes, work
-from balsa_tools.chaos.results.outcome import API_NAME, STORE_NAME, UNREADABLE, Record
+from balsa_tools.chaos.results.outcome import API_NAME, STORE_NAME, Record
 from balsa_tools.chaos.syntax import checks
 from balsa_tools.chaos.syntax.checks import Check
 from balsa_tools.chaos.syntax.planned import Entry, Strike
@@ -43,20 +43,23 @@ async def watch(
     invariant is false.
     """
     while True:
-        began_s, is_answer = clock(), False
+        began_s = clock()
+        is_answer = False
         record.began_s = began_s
         try:
             async with asyncio.timeout(check.timeout_s):
                 problem, is_answer = await probe(), True
         except TimeoutError:
-            problem = f"{UNREADABLE} gave " if _reads_object(check) else ""
+            problem = "the API server gave " if _reads_object(check) else ""
             problem += f"no answer within {check.timeout_s:g} s"
         except probes.FAILURES as error:
             is_answer = isinstance(error, StatusError) and error.code == 404
-            problem = f"{UNREADABLE} failed: " if _reads_object(check) and not is_answer else ""
+            problem = "the API server failed: " if _reads_object(check) and not is_answer else ""
             problem += str(error) or type(error).__name__
-        record.note(began_s, clock(), "".join(each if each.isprintable() else " " for each in problem))
+        shown = "".join(character if character.isprintable() else " " for character in problem)
+        record.note(began_s, clock(), shown, is_unreadable=_reads_object(check) and not is_answer)
         if problem and is_answer and check.is_invariant:
+            record.note_false()
             violated(record)
         await asyncio.sleep(began_s + check.every_s - clock())
 

@@ -13,6 +13,7 @@ from balsa_tools.chaos.faults.scene import Scene
 from balsa_tools.chaos.plans.watchers import Watchers
 from balsa_tools.chaos.probes import probes
 from balsa_tools.chaos.results.outcome import Outcome, Record
+from balsa_tools.chaos.results.verdicts import FAILED, UNPROVEN, Result, Topic, Verdict
 from balsa_tools.chaos.syntax.planned import Plan
 
 
@@ -26,7 +27,7 @@ async def watched(
     def violated(record: Record) -> None:
         if record.name not in false:
             false.add(record.name)
-            outcome.violations.append(f"The invariant {record.name} was false: {record.trouble}.")
+            outcome.violations.append(_verdict(FAILED, record, f"was false: {record.trouble}"))
 
     async with AsyncExitStack() as opened:
         watchers = Watchers(opened, Scene(clock, outcome), violated)
@@ -46,22 +47,16 @@ async def watched(
             _judge_answers(record, outcome)
 
 
-def held_lines(outcome: Outcome) -> list[str]:
-    """Return a line for each invariant of an observation that was neither false nor in doubt."""
-    troubles = [*outcome.violations, *outcome.doubts]
-    return [
-        f"  ✓ the invariant {record.name} held"
-        for record in outcome.checks
-        if record.tries and not any(text.startswith(f"The invariant {record.name} ") for text in troubles)
-    ]
-
-
 def _judge_answers(record: Record, outcome: Outcome) -> None:
     longest_s = max((outage.to_s - outage.from_s for outage in record.outages), default=0.0)
     if record.tolerate_s is not None and longest_s > record.tolerate_s:
-        outcome.violations.append(
-            f"The invariant {record.name} had no answer for {longest_s:.1f} s; "
-            f"{record.tolerate_s:g} s are tolerated."
-        )
+        text = f"had no answer for {longest_s:.1f} s; {record.tolerate_s:g} s are tolerated"
+        outcome.violations.append(_verdict(FAILED, record, text))
     elif record.trouble or not record.tries:
-        outcome.doubts.append(f"The invariant {record.name} had no answer at the end.")
+        outcome.doubts.append(_verdict(UNPROVEN, record, "had no answer at the end"))
+
+
+def _verdict(result: Result, record: Record, predicate: str) -> Verdict:
+    return Verdict(
+        result, f"The invariant {record.name} {predicate}.", topic=Topic.INVARIANT, check=record.name
+    )

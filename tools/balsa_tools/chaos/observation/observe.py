@@ -43,7 +43,7 @@ class Observation:
         self._cluster, self._say = cluster, say
         self._plan = replace(plan, rounds=0, store_compaction="never")
         self._began = time.monotonic()
-        self._outcome = Outcome(plan.seed, time.time())
+        self._outcome = Outcome(plan.seed, time.time(), is_observation=True)
         self._store = StoreCheck(cluster, self._plan, self._outcome, self._elapsed_s, export)
         self._logs = LogReader(cluster.home)
         last = elections.before(cluster.home, self._outcome.began)
@@ -79,11 +79,11 @@ class Observation:
         except BadPlan:
             raise
         except ClusterError as error:
-            self._outcome.doubts.append(f"The observation could not continue: {error}.")
+            self._outcome.add_doubt(f"The observation could not continue: {error}.")
         if self._rules is not None:
             self._outcome.add_findings(self._rules.findings)
         if not (self._outcome.checked or self._outcome.checks or self._outcome.doubts):
-            self._outcome.doubts.append("Nothing could be checked.")
+            self._outcome.add_doubt("Nothing could be checked.")
         self._outcome.finish(self._elapsed_s())
         return self._outcome
 
@@ -168,8 +168,8 @@ class Observation:
     def _tell_violations(self) -> None:
         if self._rules is not None and self._rules.findings.violations:
             self._outcome.add_violations(self._rules.findings.violations)
-        for text in self._outcome.violations[self._reported :]:
-            self._say(f"  {datetime.now():%H:%M:%S}  ✗ {text}")
+        for violation in self._outcome.violations[self._reported :]:
+            self._say(f"  {datetime.now():%H:%M:%S}  ✗ {violation.sentence}")
         self._reported = len(self._outcome.violations)
 
     def _elapsed_s(self) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 
 from balsa_control_plane.client.client import Client
 from balsa_launcher.client import ClusterClient
@@ -13,11 +14,12 @@ from balsa_launcher.faults.kinds import KINDS
 from balsa_launcher.wording import counted
 from balsa_node.proxy import strict
 from balsa_tools.chaos.faults import catalog, steady
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding
+from balsa_tools.chaos.faults.fault_kind import FaultKind, inconclusive
 from balsa_tools.chaos.faults.scene import Scene
 from balsa_tools.chaos.plans.baseline import Control
 from balsa_tools.chaos.plans.recovery import Recovery
-from balsa_tools.chaos.results.outcome import UNRECOVERED, InjectedFault, Round
+from balsa_tools.chaos.results.outcome import InjectedFault, Round
+from balsa_tools.chaos.results.verdicts import FAILED, Topic, Verdict
 from balsa_tools.chaos.syntax.checks import COMMAND, HTTP, PYTHON
 from balsa_tools.chaos.syntax.planned import Plan, Strike
 from balsa_tools.chaos.workloads.review import DIVERTED, Review
@@ -78,7 +80,7 @@ class Rounds:
             if not fault.later.done():
                 self._say(f"{'':>10}waiting: the pods of round {round_.number} are still ending")
             finding = await fault.later
-            self._record_finding(finding, round_, review)
+            self._record_finding(finding, round_)
             review.amend(finding)
             del self._unsettled[0]
 
@@ -132,6 +134,7 @@ class Rounds:
         except ClusterError as error:
             fault.end()
             round_.remarks.append(f"{strike} was left out: {error}")
+            review.left_out = f"it was left out: {error}"
             return
         review.faults.append(fault)
         for monitor in self._scene.monitors:
@@ -143,10 +146,10 @@ class Rounds:
         try:
             finding = await fault.finish()
         except ClusterError as error:
-            finding = Finding(f"{strike} could not be followed to its end: {error}", is_violation=False)
+            finding = inconclusive(f"{strike} could not be followed to its end: {error}")
         finally:
             record.to_s = self._scene.clock() if fault.planned_s is None else fault.ended_s or to_s
-        self._record_finding(finding, round_, review)
+        self._record_finding(finding, round_)
         if fault.was_in_vain:
             round_.blows.remove(record)
 
@@ -155,15 +158,17 @@ class Rounds:
         round follows. Return whether the run can go on.
         """
         findings = {each: await each.diagnose(why) for each in review.faults}
-        blamed = [fault for fault, finding in findings.items() if finding and finding.is_violation]
+        blamed = [fault for fault, finding in findings.items() if finding and finding.is_bug]
         for finding in findings.values():
-            if finding is not None and (finding.is_violation or not review.findings):
-                self._record_finding(finding, round_, review)
-        if why or review.findings or any(each.failed for each in self._outcome.checks):
+            if finding is not None and (finding.is_bug or not round_.findings):
+                self._record_finding(finding, round_)
+        if why or round_.findings or any(each.failed for each in self._outcome.checks):
             await asyncio.to_thread(self._gather_evidence, round_, review)  # before any pod is replaced
         if why and not blamed:
-            waited = f"{self._plan.recover_s:g} s after round {round_.number}"
-            self._outcome.violations.append(f"{UNRECOVERED} {waited}: {why}.")
+            text = f"The cluster had not recovered {self._plan.recover_s:g} s after round {round_.number}"
+            self._outcome.violations.append(
+                Verdict(FAILED, text, cause=f"{why}.", topic=Topic.RECOVERY, round=round_.number)
+            )
         if not blamed or round_.number == self._plan.rounds:
             return not why
         with suppress(ClusterError):
@@ -175,9 +180,9 @@ class Rounds:
     def _end_round(self, planned: Sequence[Strike], round_: Round, review: Review, is_complete: bool) -> None:
         for fault in review.faults:
             fault.end()
-            self._record_finding(fault.conclude(), round_, review)
+            self._record_finding(fault.conclude(), round_)
             if fault.later is not None and fault.later.done() and not fault.later.cancelled():
-                self._record_finding(fault.later.result(), round_, review)
+                self._record_finding(fault.later.result(), round_)
             elif fault.later is not None:
                 self._unsettled.append((round_, review, fault))
         is_graceful = all(KINDS[each.fault.kind].is_graceful for each in planned)
@@ -199,7 +204,9 @@ class Rounds:
 
     def _gather_evidence(self, round_: Round, review: Review) -> None:
         if review.has_verdict and self._client is not None:
-            review.seen = Witness(self._cluster, review.namespace).since(self._outcome.began + round_.from_s)
+            review.sightings = Witness(self._cluster, review.namespace).since(
+                self._outcome.began + round_.from_s
+            )
 
     async def _resolve_targets(self, strike: Strike) -> Strike:
         aimed = catalog.KINDS[strike.fault.kind].aimed
@@ -207,11 +214,12 @@ class Rounds:
             return await asyncio.to_thread(aimed, self._cluster, strike, self._plan.spare, self._scene)
         return strike
 
-    def _record_finding(self, finding: Finding | None, round_: Round, review: Review) -> None:
+    def _record_finding(self, finding: Verdict | None, round_: Round) -> None:
         if finding is None:
             return
-        review.findings.append(finding)
-        if finding.is_violation:
-            self._outcome.violations.append(f"In round {round_.number}, {finding.text}.")
-        elif finding.is_doubt:
-            self._outcome.doubts.append(f"In round {round_.number}, {finding.text}.")
+        finding = replace(finding, round=round_.number)
+        round_.findings.append(finding)
+        if finding.is_bug:
+            self._outcome.violations.append(finding)
+        elif finding.doubts_run:
+            self._outcome.doubts.append(finding)

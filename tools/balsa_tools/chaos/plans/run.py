@@ -79,7 +79,7 @@ class Run:
         except BadPlan:
             raise
         except (ClusterError, StoreError, *probes.FAILURES) as error:
-            self._outcome.doubts.append(f"The run could not continue: {error}.")
+            self._outcome.add_doubt(f"The run could not continue: {error}.")
         self._outcome.calls = self._observed_calls()
         self._outcome.finish(self._elapsed_s())
         return self._outcome
@@ -131,13 +131,13 @@ class Run:
         of_clients = any(KINDS[each.kind].of_clients for each in self._plan.entries)
         judges_each_round = of_clients and len(self._outcome.verdicts) >= len(self._outcome.rounds)
         if not any(each.blows for each in self._outcome.rounds):
-            self._outcome.doubts.append("No fault could be injected.")
+            self._outcome.add_doubt("No fault could be injected.")
         elif (
             results == {verdicts.UNPROVEN}
             and not self._outcome.doubts
             and (self._target or judges_each_round)
         ):
-            self._outcome.doubts.append("All faults were inconclusive.")
+            self._outcome.add_doubt("All faults were inconclusive.")
 
     async def _watch(self, opened: AsyncExitStack, watchers: Watchers) -> Client | None:
         """Begin the observation and the checks, and return the client of the API, if the cluster has one."""
@@ -212,10 +212,17 @@ class Run:
     def _violated(self, record: Record) -> None:
         """End the run, because an invariant is false."""
         if self._task is not None and not self._is_violated:
-            self._is_violated, rounds = True, self._outcome.rounds
-            when = f"In round {len(rounds)}" if rounds else "Before any fault"
+            self._is_violated = True
+            number = len(self._outcome.rounds)
+            text = f"the invariant {record.name} was false: {record.trouble}"
             self._outcome.violations.append(
-                f"{when}, the invariant {record.name} was false: {record.trouble}."
+                verdicts.Verdict(
+                    verdicts.FAILED,
+                    text if number else f"Before any fault, {text}.",
+                    topic=verdicts.Topic.INVARIANT,
+                    check=record.name,
+                    round=number,
+                )
             )
             if self._rounds is not None:
                 self._rounds.is_invariant_false = True

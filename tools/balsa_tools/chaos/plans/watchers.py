@@ -51,6 +51,7 @@ class Watchers:
             graceful_tolerate_s=check.graceful_tolerate_s,
             unit=_UNITS.get(check.kind, ""),
             workload=workload,
+            is_invariant=check.is_invariant,
         )
         self._scene.outcome.checks.append(record)
         task = self.start(steady.watch(check, probe, record, self._scene.clock, self._violated))

@@ -215,9 +215,9 @@ class _Function:
             printed.pass_on()
             if not answer:
                 await self._kill_child()
-        problem = str(json.loads(answer)) if answer else "its process has ended"
-        shown = self._mask(problem.removeprefix(user_function.UNANSWERED))[: user_function.MAX_ANSWER_CHARS]
-        if problem.startswith(user_function.UNANSWERED):
+        problem, is_outage = json.loads(answer) if answer else ("its process has ended", False)
+        shown = self._mask(problem)[: user_function.MAX_ANSWER_CHARS]
+        if is_outage:
             raise ConnectionError(shown)
         return shown
 

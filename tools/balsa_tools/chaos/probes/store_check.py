@@ -159,14 +159,13 @@ class StoreCheck:
         self._recording = None
         await recording.close()
         if self._is_observing and len(silent) == len(self._cluster.spec.store_members()):
-            if _NOT_READ_BACK not in self._outcome.doubts:
-                self._outcome.doubts.append(_NOT_READ_BACK)
+            self._outcome.add_doubt(_NOT_READ_BACK)
         elif silent:
             text = f"{', '.join(silent)} did not answer within {timeout_s:g} s"
             if timeout_s < SETTLE_TIMEOUT_S or self._is_observing:
                 self._remark(f"At the end of a history, {text}.")
             else:
-                self._outcome.doubts.append(f"The store's history could not be checked to its end: {text}.")
+                self._outcome.add_doubt(f"The store's history could not be checked to its end: {text}.")
         if key := recording.compaction_obstacle:
             self._remark(
                 f"The store was not compacted, to keep the history of {key!r}; --store-compaction always allows it."

@@ -22,27 +22,26 @@ from typing import Any
 
 MAX_ANSWER_CHARS = 1000  # the parent cuts an answer to this, after it has masked it
 MAX_SENT_CHARS = 1 << 18
-UNANSWERED = "unanswered: "
 _MAX_CAUSES = 16
 _UNANSWERED_BY_THE_STORE = ("Unavailable", "OutcomeUnknown", "LeaseLost")  # errors of balsa_cluster.store
 _UNANSWERED_BY_GRPC = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 
 
 def serve(subject: str) -> None:
-    """Call the user's function for the parent's requests on standard input, and print each problem as JSON."""
+    """Call the user's function for the parent's requests on standard input, and answer each in JSON."""
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
     threading.Thread(target=_die_when_stdin_closes, daemon=True).start()
     for line in sys.stdin:
+        is_outage = False
         try:
             function = _import_function(subject)
             problem = _call_for_problem(function) if line != "load\n" else ""
         except (Exception, SystemExit) as error:
             problem = f"{type(error).__name__}: {_whole(str(error))}".removesuffix(": ")
-            if line == "verify\n" and _is_outage(error):
-                problem = UNANSWERED + problem
+            is_outage = line == "verify\n" and _is_outage(error)
         sys.stdout.flush()
-        print(json.dumps(problem), file=answers, flush=True)
+        print(json.dumps([problem, is_outage]), file=answers, flush=True)
 
 
 def _whole(text: str) -> str:

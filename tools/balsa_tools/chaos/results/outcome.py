@@ -17,7 +17,7 @@ from balsa_tools.chaos.consistency.summary import Activity, Checked
 from balsa_tools.chaos.consistency.verify import Findings
 from balsa_tools.chaos.results import verdicts
 from balsa_tools.chaos.results.elections import Election
-from balsa_tools.chaos.results.verdicts import Verdict
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, TOLERATED, UNPROVEN, Omission, Topic, Verdict
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S
 
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
@@ -36,10 +36,6 @@ _STEADY_RUNS, _STEADY_S = 8, 4.0
 SLOW_FACTOR, SLOW_MARGIN_S = 3.0, 0.05  # a slow answer takes so many times the usual, and so much more
 API_NAME = outages.API  # this names the check that every run has
 STORE_NAME = outages.STORE  # this replaces it where the cluster is only a store
-UNREADABLE = (
-    "the API server"  # begins the reason when an object could not be read, which says nothing about it
-)
-UNRECOVERED = "The cluster had not recovered"
 HEADLINES = {
     EXIT_HELD: "Everything held",
     EXIT_VIOLATED: "Something did not hold",
@@ -59,6 +55,8 @@ class Outage:
     reason: str
     noticed_s: float = 0.0
     skipped_s: int = 0  # the cluster's time that was skipped during it
+    is_unreadable: bool = False  # The check's object could not be read, which says nothing about the object.
+    is_false: bool = False  # An invariant was false, and did not only lack an answer.
 
 
 @dataclass(slots=True)
@@ -86,8 +84,10 @@ class Record:
     failed: list[tuple[float, str]] = field(default_factory=list)  # the first such tries of the present round
     control_tries: int = 0  # while no fault was injected
     control_failures: int = 0
+    is_invariant: bool = False
+    falsehoods: int = 0  # The other failures of an invariant only had no answer.
 
-    def note(self, began_s: float, ended_s: float, trouble: str) -> None:
+    def note(self, began_s: float, ended_s: float, trouble: str, is_unreadable: bool = False) -> None:
         """Record one try of the check. An empty `trouble` means that it passed."""
         trouble = trouble[:MAX_REASON_CHARS]
         if trouble:
@@ -98,7 +98,7 @@ class Record:
                 self.reasons[_MAX_REASONS - 1 :] = []
                 self.reasons.append(trouble)
             if not self.trouble and len(self.outages) < MAX_OUTAGES:
-                self.outages.append(Outage(began_s, ended_s, trouble, ended_s))
+                self.outages.append(Outage(began_s, ended_s, trouble, ended_s, is_unreadable=is_unreadable))
             self.outages[-1].to_s = ended_s
         else:
             if self.trouble:
@@ -108,6 +108,11 @@ class Record:
             self.slowest_s[int(began_s)] = max(self.slowest_s.get(int(began_s), 0.0), ended_s - began_s)
         self.tries, self.tried_s, self.trouble = self.tries + 1, began_s, trouble
         self.passes = 0 if trouble else self.passes + 1
+
+    def note_false(self) -> None:
+        """Record that the failed try which was noted last has shown an invariant to be false."""
+        self.falsehoods += 1
+        self.outages[-1].is_false = True
 
     def is_steady(self) -> bool:
         """Tell whether the check has passed often enough since it last failed."""
@@ -137,7 +142,23 @@ class Record:
         tolerate_s = None if tolerate_s is None else max(tolerate_s, least_tolerate_s)
         skipped_s = sum(each.skipped_s for each in inside)
         kind = _FeltInClusterTime if self.unit == LOOK else Felt
-        return kind(self.name, failed_s, inside[0].reason, tolerate_s, skipped_s) if inside else None
+        if not inside:
+            return None
+        first = inside[0]
+        return kind(
+            self.name,
+            failed_s,
+            first.reason,
+            tolerate_s,
+            skipped_s,
+            first.is_unreadable,
+            self.was_never_false,
+        )
+
+    @property
+    def was_never_false(self) -> bool:
+        """Tell whether this is an invariant that has failed at most for lack of an answer."""
+        return self.is_invariant and not self.falsehoods
 
     def usual_s(self) -> float:
         """Return the slowest answer of a typical second: the lower quartile, as faults may fill most of a run."""
@@ -177,6 +198,8 @@ class Felt:
     skipped_s: int = (
         0  # the cluster's time that was skipped while it failed; only real time counts as failing
     )
+    is_unreadable: bool = False  # see `Outage`
+    is_silence: bool = False  # An invariant had no answer, and was never false.
 
     @property
     def length(self) -> str:
@@ -194,11 +217,12 @@ class Felt:
 
     @property
     def is_about_api(self) -> bool:
-        return self.check in (API_NAME, STORE_NAME) or self.reason.startswith(UNREADABLE)
+        return self.check in (API_NAME, STORE_NAME) or self.is_unreadable
 
     def __str__(self) -> str:
         name = f'the check "{self.check}"' if " has " in self.check else self.check
-        return f"{name} failed for {self.length} ({self.reason})"
+        verb = "had no answer" if self.is_silence else "failed"
+        return f"{name} {verb} for {self.length} ({self.reason})"
 
 
 class _FeltInClusterTime(Felt):
@@ -253,6 +277,7 @@ class Round:
     remarks: list[str] = field(default_factory=list)
     slow: list[Slow] = field(default_factory=list)
     diverted: int = 0  # requests that fell to a pod which a fault had stopped, and were sent to another
+    findings: list[Verdict] = field(default_factory=list)  # what its faults have concluded
 
     def add_outages(self, by_service: Mapping[str, Iterable[outages.Span]]) -> None:
         """Add the outages of the cluster's services. They replace what the run's own, coarser check has seen."""
@@ -296,24 +321,28 @@ class Outcome:
     checks: list[Record] = field(default_factory=list)
     marks: list[Mark] = field(default_factory=list)
     linearizable_operations: int = 0
-    violations: list[str] = field(default_factory=list)
-    doubts: list[str] = field(default_factory=list)  # why the run proves less than it should
+    violations: list[Verdict] = field(default_factory=list)  # see `failures`
+    doubts: list[Verdict] = field(default_factory=list)  # why the run proves less than it should
     interrupted: bool = False
     elections: list[Election] = field(default_factory=list)
     tolerated: list[str] = field(default_factory=list)  # the failures of checks that did not fail the run
-    verdicts: list[Verdict] = field(default_factory=list)
+    verdicts: list[Verdict] = field(default_factory=list)  # see `all_verdicts`
     skipped_s: int = 0  # of the cluster's time, in addition to `seconds`
     calls: list[Call] = field(default_factory=list)
     spelled_out: str = ""  # `replay` with the faults and checks that a workload stands for
     checked: list[Checked] = field(default_factory=list)  # the promises of the store and of the API
-    evidence: list[Violation] = field(default_factory=list)  # of those that were broken
     activity: list[Activity] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # what was left unchecked on purpose
     first_term: Election | None = None  # the store's, when the run began
     not_checked: list[str] = field(default_factory=list)  # what no check of this run could have noticed
-    not_tested: list[str] = field(default_factory=list)  # what real failures do, and these faults did not
+    not_tested: list[Omission] = field(default_factory=list)
     services: list[outages.Availability] = field(default_factory=list)
     is_of_program: bool = False  # the faults struck a program on a temporary store, which has no pods
+    instances: dict[int, int] = field(
+        default_factory=dict
+    )  # the number of each of its instances, by session ID
+    is_observation: bool = False  # Somebody else has injected the faults.
+    requires_proof: bool = False  # Any `?` makes the run inconclusive.
     failed_api_requests: int = 0  # of the clients whose answers are checked
     reached: dict[str, int] = field(
         default_factory=dict
@@ -333,35 +362,134 @@ class Outcome:
         """Keep the first violation of each rule."""
         for each in violations:
             if all(each.rule != known.rule for known in self.evidence):
-                self.evidence.append(each)
-                self.violations.append(summary.sentence(each))
+                self.violations.append(
+                    Verdict(FAILED, summary.sentence(each), topic=Topic.GUARANTEE, proof=each)
+                )
+
+    def add_doubt(self, sentence: str, round_number: int = 0) -> None:
+        """Make the run inconclusive. The same reason is kept only once."""
+        doubt = Verdict(UNPROVEN, sentence, topic=Topic.RUN, round=round_number, doubts_run=True)
+        if doubt not in self.doubts:
+            self.doubts.append(doubt)
+
+    def add_trial(self, verdict: Verdict, began_s: float, ended_s: float) -> Verdict:
+        """Add a trial of `--app` as the next round, and return its verdict with that round's number. The times are
+        by the wall clock."""
+        round_ = Round(len(self.rounds) + 1, began_s - self.began, ended_s - self.began)
+        round_.blows = [
+            InjectedFault(span.name, ["the program"], False, span.from_s - self.began, span.to_s - self.began)
+            for span in verdict.spans
+        ]
+        self.rounds.append(round_)
+        self.verdicts.append(replace(verdict, round=round_.number))
+        return self.verdicts[-1]
+
+    @property
+    def evidence(self) -> list[Violation]:
+        """Return the operations that prove each broken guarantee."""
+        return [verdict.proof for verdict in self.violations if verdict.proof is not None]
+
+    @property
+    def has_own_checks(self) -> bool:
+        return any(record.name not in (API_NAME, STORE_NAME) for record in self.checks)
+
+    def all_verdicts(self) -> list[Verdict]:
+        """Return `verdicts`, and one for each round that was aimed at neither a workload nor a program."""
+        reviewed = {verdict.round for verdict in self.verdicts}
+        others = [self._verdict_of(round_) for round_ in self.rounds if round_.number not in reviewed]
+        return sorted([*self.verdicts, *others], key=lambda verdict: verdict.round)
+
+    def _verdict_of(self, round_: Round) -> Verdict:
+        fault = "; ".join(f"{blow.fault} {', '.join(blow.struck)}" for blow in round_.blows) or "no fault"
+        outages_ = [felt for felt in round_.felt if felt.tolerate_s is not None]
+        outage_s = max((felt.failed_s for felt in outages_), default=0.0)
+        base = Verdict(HELD, " ".join(round_.remarks), fault=fault, round=round_.number, outage_s=outage_s)
+        for result, candidates in (
+            (FAILED, self.violations),
+            (UNPROVEN, [*self.doubts, *round_.findings]),
+            (TOLERATED, round_.findings),
+        ):
+            own = (found for found in candidates if found.round == round_.number and found.result is result)
+            if sentences := dict.fromkeys(found.sentence for found in own):
+                return replace(base, result=result, text=" ".join(sentences), is_warning=result is TOLERATED)
+        if not round_.blows:
+            return replace(base, result=UNPROVEN)
+        if round_.recovery_s is None and (self.interrupted or self.doubts):
+            return replace(base, result=UNPROVEN, text="The run ended before this round had recovered.")
+        if outages_:
+            return replace(
+                base, result=TOLERATED, text=f"{'; '.join(map(str, outages_))}, within the tolerance."
+            )
+        return base
+
+    def failures(self) -> list[Verdict]:
+        """Return all that fails the run: `violations`, and the failed verdicts of the rounds that have none."""
+        rounds = {verdict.round for verdict in self.violations if verdict.round}
+        bugs = [verdict for verdict in self.verdicts if verdict.is_bug and verdict.round not in rounds]
+        return [*self.violations, *bugs]
+
+    def invariants(self) -> list[Verdict]:
+        """Return a verdict for each of the user's invariants."""
+        found = []
+        for record in (record for record in self.checks if record.is_invariant):
+            troubles = [
+                verdict for verdict in (*self.violations, *self.doubts) if verdict.check == record.name
+            ]
+            answers = record.tries - record.failures
+            if troubles:
+                found.append(troubles[0])
+            elif answers and not record.falsehoods:
+                text = f"the invariant {record.name} held"
+                text += (
+                    f" whenever it got an answer ({answers:,} of {record.tries:,} times)"
+                    if record.failures
+                    else ""
+                )
+                found.append(Verdict(HELD, text, topic=Topic.INVARIANT, check=record.name))
+        return found
+
+    def by_habit(self) -> dict[str, list[Verdict]]:
+        """Group the verdicts by the program's habits. The worst habit and its worst verdict come first."""
+        groups: dict[str, list[Verdict]] = {}
+        for verdict in verdicts.worst_first(self.verdicts):
+            groups.setdefault(verdict.habit, []).append(verdict)
+        return groups
+
+    def omissions(self) -> list[Omission]:
+        return list(dict.fromkeys(self.not_tested))
 
     @property
     def status(self) -> int:
         """Return the command's exit status."""
         if self.interrupted:
             return EXIT_INTERRUPTED
-        return EXIT_VIOLATED if self.violations else EXIT_UNPROVEN if self.doubts else EXIT_HELD
+        if self.failures():
+            return EXIT_VIOLATED
+        return EXIT_UNPROVEN if self.doubts or self._lacks_required_proof() else EXIT_HELD
+
+    def _lacks_required_proof(self) -> bool:
+        return self.requires_proof and any(verdict.result is UNPROVEN for verdict in self.all_verdicts())
 
     @property
     def headline(self) -> str:
-        is_tolerated = self.status == EXIT_HELD and bool(self._check_outages())
-        if self.status == EXIT_HELD and (clause := verdicts.reservations(self.verdicts)):
-            return f"Nothing failed, but {clause}"
-        if self.verdicts and len(self.verdicts) >= len(
-            self.rounds
-        ):  # outages that a fault intends do not count
-            is_tolerated = is_tolerated and any(each.result == verdicts.TOLERATED for each in self.verdicts)
-        if self.status == EXIT_UNPROVEN and self.checked and any(each.blows for each in self.rounds):
+        status = self.status
+        if status == EXIT_VIOLATED and self.is_of_program and not self.violations:
+            return f"The program failed {len(self.failures())} of {counted(len(self.verdicts), 'trial')}"
+        clauses = verdicts.reservations(self.all_verdicts())
+        if clauses and status in (EXIT_HELD, EXIT_UNPROVEN) and not self.doubts:
+            return f"Nothing failed, but {' and '.join(clauses)}"
+        is_tolerated = status == EXIT_HELD and bool(self._check_outages())
+        # The outages that a fault intends do not count.
+        if self.verdicts and len(self.verdicts) >= len(self.rounds):
+            is_tolerated = is_tolerated and any(each.result is TOLERATED for each in self.verdicts)
+        has_some_proof = (self.checked and any(each.blows for each in self.rounds)) or (
+            self.is_of_program and any(verdict.has_held for verdict in self.verdicts)
+        )
+        if status == EXIT_UNPROVEN and has_some_proof:
             return "Not everything could be checked"
         if is_tolerated and self._failed_functions():
             return "A check failed, within the tolerance"
-        return HEADLINES[self.status] + (", with outages within the tolerance" if is_tolerated else "")
-
-    def verdict_lines(self) -> list[str]:
-        """Return the calls that were seen, and the worst verdict of each fault."""
-        seen = ", ".join(map(str, self.calls))
-        return [*([f"  seen: {seen}"] if seen else []), *verdicts.lines(self.verdicts)]
+        return HEADLINES[status] + (", with outages within the tolerance" if is_tolerated else "")
 
     def checked_lines(self) -> list[str]:
         """Return a line for each promise that was checked. One that was broken is followed by its evidence."""
@@ -381,22 +509,29 @@ class Outcome:
 
     def gaps(self) -> list[str]:
         """Return a line for everything that the run has left uncovered."""
-        untested = [f"not tested: {text}" for text in dict.fromkeys(self.not_tested)]
+        untested = [f"not tested: {omission}" for omission in self.omissions()]
         return [*untested, *(f"not judged: {text}" for text in self.not_checked)]
 
-    def findings(self) -> list[str]:
+    def findings(self, has_guarantees: bool = True) -> list[str]:
         """Return the sentences that follow the summary: what failed, what was tolerated, and what is in doubt."""
         hints = [
             f"If {name} must never be false, pass it as --invariant."
             for name in self._failed_functions()
             if self.status == EXIT_HELD
         ]
-        hints += self.gaps()
-        if {each.number for each in self.rounds} <= {each.round for each in self.verdicts} and self.verdicts:
-            # The verdicts have said what happened in the rounds.
-            others = [each for each in self.violations if not each.startswith(("In round", UNRECOVERED))]
-            return [*others, *hints, *self.doubts, *self.remarks]
-        return [*self.violations, *self.tolerated, *hints, *self.doubts, *self.remarks]
+        if not self.is_of_program:  # Its list of habits has the gaps.
+            hints += self.gaps()
+        if self.status == EXIT_UNPROVEN and not self.doubts:
+            hints.append("With --require-proof, a ? makes the run inconclusive.")
+        # If there are verdicts, they have said what happened in the rounds.
+        failures = [
+            verdict.sentence
+            for verdict in self.violations
+            if not (self.verdicts and verdict.round)
+            and (has_guarantees or verdict.topic is not Topic.GUARANTEE)
+        ]
+        tolerated = [] if self.verdicts else self.tolerated
+        return [*failures, *tolerated, *hints, *(doubt.sentence for doubt in self.doubts), *self.remarks]
 
     def close(
         self,
@@ -428,7 +563,13 @@ class Outcome:
         ]
         round_.felt = list(filter(None, seen))
         self.violations += [
-            f"In round {round_.number}, {each}; {each.tolerate_s:g} s are tolerated."
+            Verdict(
+                FAILED,
+                f"{each}; {each.tolerate_s:g} s are tolerated",
+                topic=Topic.CHECK,
+                check=each.check,
+                round=round_.number,
+            )
             for each in round_.felt
             if each.is_too_long
         ]
@@ -447,6 +588,12 @@ class Outcome:
                 round_.slow += sorted(filter(None, found), key=lambda each: each.took_s)[-1:]
 
     def summary(self) -> str:
+        if self.is_of_program:
+            counts = Counter(verdict.result for verdict in verdicts.worst_first(self.verdicts))
+            parts = [f"{count} {result.sign}" for result, count in counts.items()]
+            parts += [f"{len(self.omissions())} not tested"] if self.not_tested else []
+            text = f"The run had {counted(len(self.verdicts), 'trial')} in {self.seconds:.0f} s"
+            return f"{text}: {', '.join(parts)}." if parts else f"{text}."
         faults = sum(len(each.blows) for each in self.rounds)
         text = f"The run had {faults} fault{'' if faults == 1 else 's'} in {self.seconds:.0f} s"
         text += (
@@ -454,7 +601,7 @@ class Outcome:
             if self.skipped_s
             else "."
         )
-        if faults and not self.is_of_program and not any(each.name == STORE_NAME for each in self.checks):
+        if faults and not any(each.name == STORE_NAME for each in self.checks):
             text += f" {self._summarize_stopped_pods()}"
         if self.rounds and not self.verdicts and any(each.tolerate_s is not None for each in self.checks):
             text += f" {self._summarize_checks()}"
@@ -489,7 +636,11 @@ class Outcome:
             if is_clean and (diverted := sum(each.diverted for each in self.rounds)):
                 requests = counted(diverted, "request")
                 return f"Your checks failed only at the pods that a fault had stopped, in {requests}."
-            return "Your checks never failed." if is_clean else "Only invariants failed or went unanswered."
+            if is_clean:
+                return "Your checks never failed."
+            if any(record.falsehoods for record in self.checks):
+                return "Only invariants failed or went unanswered."
+            return "Your checks never failed, but an invariant had no answer at times."
         rounds = sum(any(felt.tolerate_s is not None for felt in each.felt) for each in self.rounds)
         worst = max(failures, key=lambda each: (each.is_too_long, each.failed_s))
         return (

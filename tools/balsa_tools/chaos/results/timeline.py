@@ -51,7 +51,12 @@ class Timeline:
         series = [Series("", "series-2", bars[False], BARS), Series("", "slow", bars[True], BARS)]
         bands = [Band("shade", each.from_s, each.to_s, str(each)) for each in self._injected]
         bands += [
-            Band("outage", each.from_s, each.to_s, f"{each.to_s - each.from_s:.1f} s: {each.reason}")
+            Band(
+                "silence" if record.is_invariant and not each.is_false else "outage",
+                each.from_s,
+                each.to_s,
+                f"{each.to_s - each.from_s:.1f} s: {each.reason}",
+            )
             for each in record.outages
             if all(record.name != seen.service for seen in self._outcome.services)
         ]

@@ -1,76 +1,166 @@
-"""The verdict on one fault, and how a run's verdicts are printed. Pure."""
+"""The one type of result, for plans, workloads, `--app` and `balsa test-operator`. Pure.
 
-from __future__ import annotations
+Code branches on `Verdict.result`, `topic` and `round`. The texts are only for people, and nothing parses them.
+"""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import KW_ONLY, dataclass
+from enum import StrEnum
+from typing import NamedTuple
 
 from balsa_launcher.wording import counted
-from balsa_tools.evidence.log_lines import shape
+from balsa_store.client import request_text
+from balsa_store.client.request_record import Request
+from balsa_tools.chaos.consistency.records import Violation
+from balsa_tools.evidence.log_lines import Sighting
 
-FAILED, UNPROVEN, TOLERATED, HELD = "failed", "unproven", "tolerated", "held"
-SIGNS = {FAILED: "✗", UNPROVEN: "?", TOLERATED: "~", HELD: "✓"}  # the worst comes first
+_INSTANT_S = 0.05
+
+
+class Result(StrEnum):
+    """The worst comes first. The values are those of the JSON output."""
+
+    FAILED = "failed"
+    UNPROVEN = "unproven"
+    TOLERATED = "tolerated"
+    HELD = "held"
+
+    @property
+    def sign(self) -> str:
+        return "✗?~✓"[self.rank]
+
+    @property
+    def rank(self) -> int:
+        return list(Result).index(self)
+
+
+FAILED = Result.FAILED
+UNPROVEN = Result.UNPROVEN
+TOLERATED = Result.TOLERATED
+HELD = Result.HELD
+
+
+class Topic(StrEnum):
+    """What a verdict is about."""
+
+    FAULT = "fault"  # the reaction to a fault
+    CHECK = "check"  # an outage of a check
+    INVARIANT = "invariant"
+    LOST_FILES = "lost files"
+    RECOVERY = "recovery"  # the state of the cluster after a round
+    GUARANTEE = "guarantee"  # one of Balsa's own promises
+    RUN = "run"  # the run itself, for example why it could not continue
+
+
+class LogLine(NamedTuple):
+    """A line that the program under test has printed. Instances count from 1."""
+
+    time_s: float  # by the wall clock
+    instance: int
+    text: str
+
+
+class FaultSpan(NamedTuple):
+    """When a fault was in force, by the wall clock. A fault without a length ends when it starts."""
+
+    name: str
+    from_s: float
+    to_s: float
+
+    @property
+    def is_instant(self) -> bool:
+        return self.to_s - self.from_s < _INSTANT_S
+
+    def __str__(self) -> str:
+        return self.name if self.is_instant else f"{self.name} for {self.to_s - self.from_s:.1f} s"
+
+
+@dataclass(frozen=True, slots=True)
+class Omission:
+    """Something that a run has not tested. `flag` is the flag or the command that would test it."""
+
+    what: str
+    reason: str
+    flag: str | None = None
+
+    def __str__(self) -> str:
+        text = f"{self.what}, because {self.reason}"
+        return f"{text}. To test it: {self.flag}" if self.flag else text
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What one round's fault did to the workload at which it was aimed."""
+    """A conclusion with its evidence. A judge gives the positional fields, and the run adds where they belong."""
 
-    fault: str
-    result: str
-    text: str
-    label: str = ""  # what has happened, such as "db restarted", if the fault's kind does not say it
+    result: Result
+    text: str = ""
+    requests: Sequence[Request] = ()  # the recorded requests that prove it
+    advice: str = ""  # the usual fix of a failure, or what would decide a `?`
+    evidence: Sequence[str] = ()  # what was seen to work
+    _: KW_ONLY
+    cause: str = ""  # It explains `text`, and several verdicts can share it.
+    topic: Topic = Topic.FAULT
+    fault: str = ""  # the kind
+    label: str = ""  # what has happened, such as "db restarted", if the kind does not say it
+    round: int = 0  # 0 if it belongs to no round
     workload: str = ""
-    round: int = 0  # 0 if the fault was not injected
-    evidence: tuple[str, ...] = ()  # what was seen to work
-    requests: tuple[str, ...] = ()  # the first that failed
-    is_warning: bool = False  # it is tolerated, and names a weakness
-    seen: tuple[str, ...] = ()  # what was new in the namespace, if it did not hold
+    habit: str = ""  # It continues the words "the program", as "watches /settings/" does.
+    check: str = ""  # the name of the check or invariant that it is about
+    spans: Sequence[FaultSpan] = ()
+    log: Sequence[LogLine] = ()  # around the requests
+    sightings: Sequence[Sighting] = ()  # what was new around a failure, such as events and errors in logs
+    failed_tries: Sequence[str] = ()  # the first tries of the checks that failed
+    outage_s: float = 0.0  # of the check that failed for the longest time
+    proof: Violation | None = None  # the operations that break a guarantee
+    is_warning: bool = False  # It is tolerated, and names a weakness.
+    doubts_run: bool = False  # It is a `?` that makes the whole run inconclusive, and not only its round.
+
+    @property
+    def is_bug(self) -> bool:
+        return self.result is FAILED
+
+    @property
+    def has_held(self) -> bool:
+        return self.result is HELD
 
     @property
     def title(self) -> str:
         """Say what has happened."""
         return self.label or self.fault
 
+    @property
+    def statement(self) -> str:
+        return f"{self.text}: {self.cause}" if self.cause else self.text
 
-def lines(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return a line with the worst verdict of each fault and workload, with what was seen and the first request
-    that failed. Nothing is printed twice. The faults that held share the last line.
-    """
-    worst: dict[tuple[str, str], Verdict] = {}
-    for each in sorted(verdicts, key=lambda each: (list(SIGNS).index(each.result), not each.is_warning)):
-        worst.setdefault((each.title, each.workload), each)
-    bad = [each for each in worst.values() if each.result != HELD]
-    width = max((len(each.title) for each in bad), default=0)
-    found, printed = [], dict[tuple[str, str], str]()
-    for each in bad:
-        others = {one.workload for one in verdicts if not each.label or one.label == each.label} - {""}
-        name = each.workload.partition("/")[2] if len(others) > 1 else ""
-        what, _, why = each.text.partition(": ")
-        first = (
-            printed.setdefault((each.workload, why), each.title)
-            if why and each.result == FAILED
-            else each.title
-        )
-        text = each.text if first == each.title else f"{what}, for the same reason as with {first}."
-        found.append(f"  {SIGNS[each.result]} {each.title:<{width}}  {name and f'{name}: '}{text}")
-        if first != each.title:
-            continue
-        news = (
-            one
-            for one in each.seen
-            if printed.setdefault(("", shape(one.partition("): ")[2] or one)), each.title) == each.title
-        )
-        found += [f"{'':<{width + 6}}{one}" for one in news]
-        found += [f"{'':<{width + 6}}first: {one}" for one in each.requests[:1] if each.result == FAILED]
-    titles = dict.fromkeys(each.title for each in worst.values())
-    held = [f"{SIGNS[HELD]} {each}" for each in titles if all(one.title != each for one in bad)]
-    return [*found, f"  {'   '.join(held)}"] if held else found
+    @property
+    def sentence(self) -> str:
+        """Word it for a list of the whole run, where nothing else names its round."""
+        if not self.round or self.topic in (Topic.RECOVERY, Topic.RUN):
+            return self.statement
+        fault = f"with {self.title}, " if self.title else ""
+        return f"In round {self.round}, {fault}{self.statement}."
+
+    @property
+    def advice_line(self) -> str | None:
+        return f"{'to decide' if self.result is UNPROVEN else 'fix'}: {self.advice}" if self.advice else None
+
+    @property
+    def seen(self) -> list[str]:
+        """Word what supports it, with the advice last."""
+        sightings = (sighting.text for sighting in self.sightings)
+        return [*map(request_text.line, self.requests), *sightings, *filter(None, [self.advice_line])]
 
 
-def reservations(verdicts: Sequence[Verdict]) -> str:
-    """Say in a clause why a run without a failure has not shown that everything holds, or return ""."""
-    warnings = len({each.text for each in verdicts if each.is_warning})
-    unproven = len({(each.title, each.workload) for each in verdicts if each.result == UNPROVEN})
-    found = [f"there {'is' if warnings == 1 else 'are'} {counted(warnings, 'warning')}"] if warnings else []
-    return " and ".join([*found, f"{counted(unproven, 'fault')} proved nothing"] if unproven else found)
+def worst_first(verdicts: Iterable[Verdict]) -> list[Verdict]:
+    """Sort verdicts by their result. Among equals, warnings and longer outages come first."""
+    return sorted(
+        verdicts, key=lambda verdict: (verdict.result.rank, not verdict.is_warning, -verdict.outage_s)
+    )
+
+
+def reservations(verdicts: Sequence[Verdict]) -> list[str]:
+    """Return the clauses that say why a run without a failure has not shown that everything holds."""
+    warnings = len({verdict.statement for verdict in verdicts if verdict.is_warning})
+    unproven = len({(verdict.title, verdict.workload) for verdict in verdicts if verdict.result is UNPROVEN})
+    clauses = [f"there {'is' if warnings == 1 else 'are'} {counted(warnings, 'warning')}"] if warnings else []
+    return [*clauses, f"{counted(unproven, 'fault')} proved nothing"] if unproven else clauses

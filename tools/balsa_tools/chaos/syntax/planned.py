@@ -64,6 +64,7 @@ class Plan:
     limits: dict[str, int]
     spare: frozenset[str]
     store_compaction: str = "auto"
+    requires_proof: bool = False
 
 
 @dataclass(frozen=True, slots=True)

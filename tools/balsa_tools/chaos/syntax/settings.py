@@ -30,7 +30,9 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
         "auto",
         "whether the run compacts the store; auto does unless the store contains your own keys",
     ),
+    "require-proof": ("", "false", "exit with 3 if any verdict is ?"),
 }
+SWITCHES = ("require-proof",)  # Their flags take no value. A file gives true or false.
 OF_APP = ("port",)  # These settings need `app`.
 REPEATED = {  # key in a file: the flag, what it takes, help
     "faults": (

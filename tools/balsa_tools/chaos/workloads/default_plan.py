@@ -25,7 +25,7 @@ from balsa_tools.chaos.faults.plan import Settings
 from balsa_tools.chaos.faults.scene import Scene
 from balsa_tools.chaos.faults.schedule import Schedule
 from balsa_tools.chaos.probes.routing import Traffic
-from balsa_tools.chaos.results.verdicts import UNPROVEN, Verdict
+from balsa_tools.chaos.results.verdicts import UNPROVEN, Omission, Verdict
 from balsa_tools.chaos.syntax.checks import COMMAND, PYTHON
 from balsa_tools.chaos.syntax.planned import Plan
 from balsa_tools.chaos.targets import aim, dependencies, empty_dirs, leaders, liveness
@@ -87,36 +87,39 @@ class Target:
         """Give a verdict on each dependency that gets no outage, or that a workload names and has not called."""
         spared = [
             Verdict(
-                POD_RESTART,
                 UNPROVEN,
-                f"the run does not name it, and its connections cannot be reset. {self._how_to_restart(callee)}.",
-                f"{callee.name} not restarted",
+                "the run does not name it, and its connections cannot be reset. "
+                f"To replace its pods, run {self._restart_command(callee)}.",
+                fault=POD_RESTART,
+                label=f"{callee.name} not restarted",
             )
             for callee, is_reset in self._spared.items()
             if not is_reset
         ]
         return spared + [
             Verdict(
-                LINK_CUT,
                 UNPROVEN,
                 f"{name.partition('/')[2]} names {callee.name}, but never called it. {GIVE_A_TEST}",
-                f"{callee.name} cut off",
-                name,
+                fault=LINK_CUT,
+                label=f"{callee.name} cut off",
+                workload=name,
             )
             for name, callee in self._configured_but_unseen_callees(scene)
         ]
 
-    def not_tested(self) -> list[str]:
+    def not_tested(self) -> list[Omission]:
         """List what the resets of connections leave out, compared with restarts."""
         return [
-            f"a new address of {callee.name}, which this run does not name. {self._how_to_restart(callee)}"
+            Omission(
+                f"a new address of {callee.name}", "this run does not name it", self._restart_command(callee)
+            )
             for callee, is_reset in self._spared.items()
             if is_reset
         ]
 
-    def _how_to_restart(self, callee: Callee) -> str:
+    def _restart_command(self, callee: Callee) -> str:
         fault = f"{POD_RESTART} {callee.target} namespace={callee.namespace}"
-        return f"To replace its pods, run {self.named.command(fault)}"
+        return self.named.command(fault)
 
     def not_checked(self, plan: Plan) -> list[str]:
         """List what the checks of this plan cannot notice, and what else runs in the namespace."""

@@ -4,7 +4,6 @@ else the evidence that the fault was met and survived.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +15,7 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS
 from balsa_launcher.wording import counted
 from balsa_tools.chaos.faults import catalog, remedies, strikes
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding
+from balsa_tools.chaos.faults.fault_kind import FaultKind
 from balsa_tools.chaos.probes.routing import Traffic
 from balsa_tools.chaos.results.outcome import (
     API_NAME,
@@ -24,15 +23,15 @@ from balsa_tools.chaos.results.outcome import (
     REQUEST,
     RUN,
     STORE_NAME,
-    UNRECOVERED,
     Felt,
     Outcome,
     Record,
     Round,
 )
-from balsa_tools.chaos.results.verdicts import FAILED, HELD, TOLERATED, UNPROVEN, Verdict
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, TOLERATED, UNPROVEN, FaultSpan, Topic, Verdict
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, Plan, Strike
 from balsa_tools.chaos.targets import aim, empty_dirs, liveness
+from balsa_tools.evidence.log_lines import Sighting
 
 DIVERTED = "hit a pod that the fault had stopped, and went to another pod"
 _LONG_ABSENCE_S = 60.0  # a worker that is back sooner has only been restarted
@@ -40,7 +39,7 @@ _IF_THEY_MATTER = "If they matter, keep them in a PersistentVolumeClaim; an --in
 
 
 class Review:
-    """The verdict of one round. It is made when the round begins, and `findings` takes those of its faults."""
+    """The verdict of one round. It is made when the round begins."""
 
     def __init__(self, plan: Plan, outcome: Outcome, planned: Sequence[Strike]) -> None:
         self._outcome, self._kinds = outcome, sorted({each.fault.kind for each in planned})
@@ -65,8 +64,8 @@ class Review:
         self._lost: empty_dirs.Filled | None = None
         self._liveness = liveness.Tally()
         self.faults: list[FaultKind] = []  # those that have begun
-        self.findings: list[Finding] = []
-        self.seen: Sequence[str] = ()
+        self.sightings: Sequence[Sighting] = ()
+        self.left_out: str | None = None  # why a fault could not be injected
         self.namespace = entries[0].namespace
         self.has_verdict = bool(self._workload or self._label)
 
@@ -119,28 +118,32 @@ class Review:
             remedies.explain_invariant(None, self._lost),
         ]
         if is_invariant_false and (why := next(filter(None, reasons), "")):
-            result, text, is_warning = FAILED, f"{self._violations_of(round_)[0]} Before that, {why}", False
+            verdict = Verdict(FAILED, f"{_clause(self._new_violations()[0])} Before that, {why}")
         else:
-            result, text, is_warning = self._verdict(round_, traffic, is_complete)
-        if result in (HELD, TOLERATED):
+            verdict = self._verdict(round_, traffic, is_complete)
+        if verdict.result in (HELD, TOLERATED):
             self.evidence = [
                 *(line for each in self.faults for line in each.evidence()),
                 *self._passed(traffic),
             ]
-        requests = self._failed_requests(round_)
-        fault, self._at = "+".join(self._kinds), len(self._outcome.verdicts)
+        began = self._outcome.began
+        self._at = len(self._outcome.verdicts)
         self._outcome.verdicts.append(
-            Verdict(
-                fault,
-                result,
-                text,
-                self._label,
-                self.workload,
-                round_.number,
-                tuple(self.evidence),
-                requests,
-                is_warning,
-                tuple(self.seen) if result == FAILED or is_warning else (),
+            replace(
+                verdict,
+                fault="+".join(self._kinds),
+                label=self._label,
+                workload=self.workload,
+                round=round_.number,
+                evidence=tuple(self.evidence),
+                failed_tries=self._failed_requests(round_),
+                sightings=tuple(self.sightings) if verdict.is_bug or verdict.is_warning else (),
+                spans=[
+                    FaultSpan(blow.fault, began + blow.from_s, began + blow.to_s) for blow in round_.blows
+                ],
+                outage_s=max(
+                    (felt.failed_s for felt in round_.felt if felt.tolerate_s is not None), default=0.0
+                ),
             )
         )
 
@@ -149,16 +152,11 @@ class Review:
         and failures, unless their requests had no pod to go to or met one that was starting or ending."""
         names = [each.check for each in round_.felt if each.is_too_long]
         if self._at is None:  # A round without a verdict is in doubt only if checks alone have failed it.
-            if not names or len(names) < len(self._violations_of(round_)):
+            if not names or len(names) < len(self._new_violations()):
                 return None
         elif self._outcome.verdicts[self._at].result != FAILED:
             return None
-        if (
-            len(names) < len(self._violations_of(round_))
-            or traffic.found_no_pod
-            or traffic.early
-            or traffic.late
-        ):
+        if len(names) < len(self._new_violations()) or traffic.found_no_pod or traffic.early or traffic.late:
             return []
         return [
             (it, max(it.tries - tries, 1), it.failures - lost)
@@ -168,19 +166,18 @@ class Review:
 
     def withdraw(self, round_: Round, doubt: str) -> None:
         """Turn a failed round into one that proves nothing."""
-        outcome, prefix = self._outcome, f"In round {round_.number}, "
-        outcome.violations[:] = [each for each in outcome.violations if not each.startswith(prefix)]
+        outcome = self._outcome
+        outcome.violations[:] = [found for found in outcome.violations if found.round != round_.number]
+        text = f"Round {round_.number} had failures that may not be due to its fault"
         if self._at is None:
-            outcome.doubts.append(
-                f"Round {round_.number} had failures that may not be due to its fault: {doubt}."
-            )
+            outcome.add_doubt(f"{text}: {doubt}.", round_.number)
             return
         outcome.verdicts[self._at] = replace(
-            outcome.verdicts[self._at], result=UNPROVEN, text=f"{doubt}.", seen=()
+            outcome.verdicts[self._at], result=UNPROVEN, text=f"{doubt}.", cause="", sightings=()
         )
-        outcome.doubts.append(f"Round {round_.number} had failures that may not be due to its fault.")
+        outcome.add_doubt(f"{text}.", round_.number)
 
-    def amend(self, finding: Finding | None) -> None:
+    def amend(self, finding: Verdict | None) -> None:
         """Add to the verdict what a fault has found after its round."""
         if self._at is None:
             return
@@ -188,40 +185,46 @@ class Review:
         if finding is None:
             more = [line for each in self.faults for line in each.evidence() if verdict.evidence]
             verdict = replace(verdict, evidence=tuple(dict.fromkeys([*more, *verdict.evidence])))
-        elif verdict.result == FAILED:
-            verdict = replace(verdict, text=f"{verdict.text} Also, {_with_remedy(finding)}")
+        elif verdict.is_bug:
+            verdict = _joined([verdict, _with_remedy(finding)])
         else:
-            result = FAILED if finding.is_violation else UNPROVEN
+            worded = _with_remedy(finding)
+            result = FAILED if finding.is_bug else UNPROVEN
             verdict = replace(
-                verdict, result=result, text=_with_remedy(finding), evidence=(), is_warning=False
+                verdict, result=result, text=worded.text, cause=worded.cause, evidence=(), is_warning=False
             )
         self._outcome.verdicts[self._at] = verdict
 
-    def _verdict(self, round_: Round, traffic: Traffic, is_complete: bool) -> tuple[str, str, bool]:
-        """Return the round's result, its text, and whether that is a warning."""
-        texts = [_with_remedy(each) for each in self.findings if each.is_violation]
-        lasting = [
-            each.partition(": ")[2] for each in self._violations_of(round_) if each.startswith(UNRECOVERED)
-        ]
-        if lasting:  # that explains the outage too
-            return FAILED, " Also, ".join([f"it has not recovered: {lasting[0]}", *texts]), False
-        if too_long := [each for each in round_.felt if each.is_too_long]:
-            return FAILED, " Also, ".join([self._explain_outage(too_long[0], traffic), *texts]), False
-        if violations := self._violations_of(round_):
-            return FAILED, " Also, ".join(texts) or violations[0], False
-        if doubts := [_with_remedy(each) for each in self.findings if not each.is_warning]:
-            return UNPROVEN, doubts[0], False
+    def _verdict(self, round_: Round, traffic: Traffic, is_complete: bool) -> Verdict:
+        findings = [_with_remedy(finding) for finding in round_.findings]
+        bugs = [finding for finding in findings if finding.is_bug]
+        violations = self._new_violations()
+        if lasting := [found for found in violations if found.topic is Topic.RECOVERY]:
+            # That explains the outage too.
+            return _joined([Verdict(FAILED, "it has not recovered", cause=lasting[0].cause), *bugs])
+        if too_long := [felt for felt in round_.felt if felt.is_too_long]:
+            return _joined([self._explain_outage(too_long[0], traffic), *bugs])
+        if violations:
+            return _joined(bugs) if bugs else Verdict(FAILED, _clause(violations[0]))
+        if doubts := [finding for finding in findings if not finding.is_warning]:
+            return doubts[0]
         if not round_.blows or not is_complete:
-            remark = next(iter(round_.remarks[-1:]), "the round did not end")
-            return UNPROVEN, re.sub(r"^.* was left out: ", "it was left out: ", remark), False
-        if warning := next(map(_with_remedy, self.findings), "") or self._warning() or self._absence(round_):
-            return TOLERATED, warning, True
+            return Verdict(
+                UNPROVEN, self.left_out or next(iter(round_.remarks[-1:]), "the round did not end")
+            )
+        if findings:
+            return findings[0]
+        if loss := self._warning():
+            return Verdict(TOLERATED, loss, topic=Topic.LOST_FILES, is_warning=True)
+        if absence := self._absence(round_):
+            return Verdict(TOLERATED, absence, is_warning=True)
         looks = [each.name for each in self._outcome.checks if each.unit == LOOK]
         tolerated = [each for each in round_.felt if each.tolerate_s is not None and each.check not in looks]
         if tolerated and not self._expects_outage:
-            limit = f"within the {tolerated[0].tolerate_s:g} s that a check may fail"
-            return TOLERATED, f"{self._describe(tolerated[0], traffic)}, {limit}.", False
-        return HELD, "", False
+            worst = max(tolerated, key=lambda felt: felt.failed_s)
+            limit = f"within the {worst.tolerate_s:g} s that a check may fail"
+            return Verdict(TOLERATED, f"{self._describe(worst, traffic)}, {limit}.")
+        return Verdict(HELD)
 
     def _failed_requests(self, round_: Round) -> tuple[str, ...]:
         """List the first failed tries of this round's checks. Those of a check that failed for too long lead."""
@@ -235,7 +238,10 @@ class Review:
         """Yield how often each check of this round has passed."""
         for record, tries, failures in self._counts:
             tries, failures = record.tries - tries, record.failures - failures
-            if record.unit in (REQUEST, RUN):
+            if record.was_never_false and failures:
+                answers = counted(tries - failures, "answer")
+                yield f"{record.name}: it was never false, in {answers}; {failures:,} more tries got no answer"
+            elif record.unit in (REQUEST, RUN):
                 rest = "; no outage lasted longer than this round allows" if failures else ""
                 if diverted := min(traffic.diverted[record.name], tries - failures):
                     rest = f"; {diverted:,} {DIVERTED}{rest}"
@@ -263,9 +269,8 @@ class Review:
                 return f"no pod worked for {felt.length}.{f' {remedy}' if is_deployment else ''}"
         return ""
 
-    def _violations_of(self, round_: Round) -> list[str]:
-        violations = self._outcome.violations[self._violations :]
-        return [each.removeprefix(f"In round {round_.number}, ") for each in violations]
+    def _new_violations(self) -> list[Verdict]:
+        return self._outcome.violations[self._violations :]
 
     def _warning(self) -> str:
         """Warn, once in a run, of files that a StatefulSet without claims has lost. That is no failure, since it
@@ -276,20 +281,22 @@ class Review:
         workload = self._before.workload
         if workload["kind"] != "StatefulSet" or workload["spec"].get("volumeClaimTemplates"):
             return ""
-        is_said = any(each.text.endswith(_IF_THEY_MATTER) for each in self._outcome.verdicts)
+        is_said = any(verdict.topic is Topic.LOST_FILES for verdict in self._outcome.verdicts)
         return "" if is_said else f"{remedies.describe_loss(self._lost)}. {_IF_THEY_MATTER}"
 
-    def _explain_outage(self, felt: Felt, traffic: Traffic) -> str:
+    def _explain_outage(self, felt: Felt, traffic: Traffic) -> Verdict:
         seen = self._describe(felt, traffic)
         if self._before and len(self._kinds) == 1 and (why := explain(self._kinds[0], self._before, traffic)):
-            return f"{seen}: {' Also, '.join(why)}"
-        return f"{seen}."
+            return Verdict(FAILED, seen, cause=" Also, ".join(why))
+        return Verdict(FAILED, f"{seen}.")
 
     def _describe(self, felt: Felt, traffic: Traffic) -> str:
         """Say in a clause how a check has failed."""
         for record, tries, failures in self._counts:
             if record.name != felt.check or not record.unit:
                 continue
+            if felt.is_silence:
+                return f"{record.name} had no answer for {felt.length}"
             if record.unit == LOOK:
                 return f"no pod worked for {felt.length}"
             if record.unit == REQUEST and traffic.found_no_pod:
@@ -301,8 +308,28 @@ class Review:
         return str(felt)
 
 
-def _with_remedy(finding: Finding) -> str:
-    return f"{finding.text}. {finding.remedy}".strip()
+def _extended(verdict: Verdict, more: str) -> Verdict:
+    """Append to a verdict's statement."""
+    if verdict.cause:
+        return replace(verdict, cause=verdict.cause + more)
+    return replace(verdict, text=verdict.text + more)
+
+
+def _with_remedy(finding: Verdict) -> Verdict:
+    return replace(_extended(finding, f". {finding.advice}".rstrip()), advice="")
+
+
+def _joined(verdicts: Sequence[Verdict]) -> Verdict:
+    return _extended(verdicts[0], "".join(f" Also, {other.statement}" for other in verdicts[1:]))
+
+
+def _clause(violation: Verdict) -> str:
+    """Word a violation for the verdict of its own round."""
+    return (
+        violation.statement
+        if violation.topic in (Topic.GUARANTEE, Topic.RECOVERY)
+        else f"{violation.statement}."
+    )
 
 
 def explain(kind: str, before: remedies.Placement, traffic: Traffic) -> list[str]:

@@ -13,7 +13,8 @@ from collections.abc import Sequence
 
 from balsa_control_plane.api import meta
 from balsa_tools.chaos.faults.catalog import pods as pod_faults
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, unproven, warning
+from balsa_tools.chaos.faults.fault_kind import FaultKind, failed, unproven, warning
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.targets import liveness
 from balsa_tools.chaos.targets.calls.directory import workload_of
 from balsa_tools.chaos.targets.calls.graph import Link
@@ -65,7 +66,7 @@ class OutageOfDependency(FaultKind):
         )
         return waited_s > RECONNECT_S and not is_trying and not self._restarted()
 
-    async def diagnose(self, why: str) -> Finding | None:
+    async def diagnose(self, why: str) -> Verdict | None:
         """Explain why the callers did not recover, or report those that never reconnected."""
         if self.scene.observer is not None:
             await self.scene.observer.poll(self._callers)
@@ -79,7 +80,7 @@ class OutageOfDependency(FaultKind):
             remedy = "Handle the error and reconnect, since restarts are delayed by up to 5 minutes."
             # A worker may leave that to Kubernetes. A server drops the requests that need no dependency too.
             return (
-                warning(text, remedy) if all(map(self.scene.is_worker, restarted)) else Finding(text, remedy)
+                warning(text, remedy) if all(map(self.scene.is_worker, restarted)) else failed(text, remedy)
             )
         if silent:  # its checks pass, so it may do without
             text = f"{_caller_names(silent)} had called {self.dependency} regularly, and has not since"
@@ -117,22 +118,22 @@ class OutageOfDependency(FaultKind):
             await self.scene.observer.poll()
         self._back_s = self.scene.clock()
 
-    def _lack_of_evidence(self) -> Finding | None:
+    def _lack_of_evidence(self) -> Verdict | None:
         """Say why a fault after which everything works has shown nothing, or return None."""
         raise NotImplementedError
 
-    def _explain_failure(self, why: str) -> Finding:
+    def _explain_failure(self, why: str) -> Verdict:
         check = next((each.name for each in self.scene.outcome.checks if not each.is_steady()), "")
         result = f", and {check} still fails" if check else f", and {why}"
         if silent := self._silent(self._regular) or self._silent(self._kept):
             return self._finding_of_no_reconnect(silent, result)
         if unused := self._unused():
             self._note_broken(unused)
-            return Finding(self._describe_unused(unused) + result)
+            return failed(self._describe_unused(unused) + result)
         self._broken = [each.pod for each in self._observed_links()]
-        return Finding(f"{self.dependency} is back, but this still fails: {why}")
+        return failed(f"{self.dependency} is back, but this still fails", cause=why)
 
-    async def _quiet_worker(self) -> Finding | None:
+    async def _quiet_worker(self) -> Verdict | None:
         """Report workers that have stopped logging what they used to. Heartbeats keep their connections busy."""
         workers = [each.pod for each in self._observed_links() if self.scene.is_worker(each.pod)]
         began = self.scene.outcome.began
@@ -153,21 +154,21 @@ class OutageOfDependency(FaultKind):
             await asyncio.sleep(_QUIET_POLL_S)
         return None
 
-    def _finding_of_no_reconnect(self, silent: Sequence[Link], result: str) -> Finding:
+    def _finding_of_no_reconnect(self, silent: Sequence[Link], result: str) -> Verdict:
         self._note_broken(silent)
         if all(each.is_open for each in silent):
             text = f"{_caller_names(silent)} has a connection to {self.dependency}, but hears nothing on it{result}"
-            return Finding(text)
+            return failed(text)
         if all(each.misdirected_s > max(self._back_s, each.tried_s + _LAG_S) for each in silent):
             text = (
                 f"{_caller_names(silent)} still calls the address that {self.dependency} had before{result}"
             )
-            return Finding(text, "Resolve its name again for each connection.")
+            return failed(text, "Resolve its name again for each connection.")
         if all(each not in self._kept and each.tried_s < self._back_s for each in silent):
             text = f"{_caller_names(silent)} has not tried to call {self.dependency} again{result}"
-            return Finding(text)
+            return failed(text)
         text = f"{_caller_names(silent)} never connected to {self.dependency} again{result}"
-        return Finding(text, "Reconnect after an error.")
+        return failed(text, "Reconnect after an error.")
 
     def _note_broken(self, links: Sequence[Link]) -> None:
         self._broken = [each.pod for each in links]
@@ -210,7 +211,7 @@ class OutageOfDependency(FaultKind):
         return list({meta.uid_of(each): each for each in pods if not meta.is_deleting(each)}.values())
 
 
-def not_called(dependency: str, when: str) -> Finding:
+def not_called(dependency: str, when: str) -> Verdict:
     """Make the finding that a fault has met no call."""
     return unproven(f"nothing called {dependency} {when}", GIVE_A_TEST)
 

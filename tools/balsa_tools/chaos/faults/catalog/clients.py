@@ -16,7 +16,8 @@ from balsa_launcher.components import COMPONENTS
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS, MAX_LEASE_S
 from balsa_tools.chaos.faults import strikes
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax, unproven
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Landing, Syntax, unproven
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.planned import Entry
 from balsa_tools.chaos.syntax.words import BadPlan, selector
 from balsa_tools.chaos.targets import aim
@@ -75,7 +76,7 @@ class ClientFault(FaultKind):
         for_s = min(self.strike.for_s + _SLACK_S, MAX_LEASE_S)
         return await self._inject_in_thread(replace(self.strike, for_s=for_s))
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Let the fault last for its time. Without an effect on a client, its round proves nothing."""
         await asyncio.sleep(self.strike.for_s)
         request: control.Faults = {"op": "heal", "ids": [self._lease]}

@@ -20,9 +20,10 @@ from balsa_tools.chaos.faults.catalog import pods as pod_faults
 from balsa_tools.chaos.faults.catalog.pods import PodFault
 from balsa_tools.chaos.faults.catalog.processes import ProcessFault
 from balsa_tools.chaos.faults.endings import Endings, grace_s
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Landing, Syntax, failed, inconclusive
 from balsa_tools.chaos.faults.remedies import Placement
 from balsa_tools.chaos.probes.routing import Traffic
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.planned import Strike
 from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.chaos.targets import aim
@@ -104,7 +105,7 @@ class Rollout(_Graceful):
         self.stopped += [f"pod/{each} in {self.entry.namespace}" for each in pods]
         return await super().begin()
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Wait until the rollout is complete, or give it up if it is stuck."""
         name, clock = self.entry.target, self.scene.clock
         most, since_s, free_s = 0, clock(), clock()
@@ -125,12 +126,12 @@ class Rollout(_Graceful):
                 return await self._give_up(why, "")
             await asyncio.sleep(_POLL_INTERVAL_S)
 
-    async def _give_up(self, why: str, remedy: str) -> Finding:
+    async def _give_up(self, why: str, remedy: str) -> Verdict:
         """Undo the rollout of a Deployment, whose new pods would be in the way of later faults."""
         name = self.entry.target
         if self._before["kind"] == "Deployment":
             await asyncio.to_thread(rollout.undo, self.cluster, name, self.entry.namespace, self._before)
-        return Finding(f"the rollout of {name} is stuck: {why}", remedy)
+        return failed(f"the rollout of {name} is stuck", remedy, why)
 
     @classmethod
     def explain_outage(cls, before: Placement, traffic: Traffic) -> str:
@@ -162,7 +163,7 @@ class PodDelete(_Graceful, PodFault):
         """Leave the requests to these pods, which have to answer until they have left their Services."""
         self._deleted = names
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         await self._await_endings(self._deleted)
         return None
 
@@ -222,7 +223,7 @@ class Drain(_Graceful):
             await self._watch_endings(self.entry.hosting)
         return self._drain.processes
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Carry out the drain's steps, and wait until the evicted pods are replaced."""
         steps = self._drain.steps()
         end_s = self.scene.clock() + (0 if self.entry.hosting else self.strike.for_s)
@@ -234,10 +235,10 @@ class Drain(_Graceful):
             self._drain.end()
         if budget := self._drain.blocking_budget:
             text = f"the PodDisruptionBudget {budget} allows no eviction although all its pods are ready"
-            return Finding(text, "Let it spare one pod, as maxUnavailable: 1 does.")
+            return failed(text, "Let it spare one pod, as maxUnavailable: 1 does.")
         if self.entry.hosting and self._drain.left:
             text = f"the drain could not evict {self._drain.refusal}"
-            return Finding(text, is_violation=self._drain.has_several_budgets)
+            return failed(text) if self._drain.has_several_budgets else inconclusive(text)
         if self.entry.hosting:
             await self._await_replaced(self.entry.hosting, 0.0)  # the drain itself has waited for them
         return None

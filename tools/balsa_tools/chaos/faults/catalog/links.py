@@ -18,9 +18,17 @@ from balsa_launcher.faults import link
 from balsa_launcher.faults.kinds import KINDS, LINK_CUT, LINK_DELAY, LINK_RESET
 from balsa_tools.chaos.faults import strikes
 from balsa_tools.chaos.faults.catalog import callers
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax, unproven, warning
+from balsa_tools.chaos.faults.fault_kind import (
+    FaultKind,
+    Landing,
+    Syntax,
+    failed,
+    unproven,
+    warning,
+)
 from balsa_tools.chaos.probes import probes
 from balsa_tools.chaos.results.outcome import RUN
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax import checks
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, Entry
 from balsa_tools.chaos.syntax.words import selector
@@ -121,7 +129,7 @@ class LinkReset(_LinkOutage):
         self.planned_s = None
         return await self._inject_in_thread(replace(self.strike, for_s=self.strike.for_s + _SLACK_S))
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         reset_s = self.scene.clock()
         try:
             await asyncio.sleep(self.strike.for_s)
@@ -133,7 +141,7 @@ class LinkReset(_LinkOutage):
         self._was_called = has_tried or self.scene.was_felt("", reset_s, self.scene.clock())
         return None
 
-    def _lack_of_evidence(self) -> Finding | None:
+    def _lack_of_evidence(self) -> Verdict | None:
         if not self._kept and not self._was_called:
             return callers.not_called(self.dependency, "meanwhile")
         if self.scene.observer is None or self.evidence():
@@ -187,7 +195,7 @@ class LinkCut(_LinkOutage):
             self._opened = opened.pop_all()
         return struck
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Watch the caller during the cut for hanging requests, liveness kills and lost readiness."""
         cut_s = self.scene.clock()
         async with self._opened:
@@ -218,25 +226,25 @@ class LinkCut(_LinkOutage):
     def _target_workload(self) -> str:
         return aim.spelled_out(self.entry.target) if aim.is_workload(self.entry.target) else ""
 
-    def _explain_missing_timeout(self, hanging: list[str], killed: int, stalls: Stalls) -> Finding | None:
+    def _explain_missing_timeout(self, hanging: list[str], killed: int, stalls: Stalls) -> Verdict | None:
         caller, other = callers.plain(self.entry.target), self.dependency
         remedy = f"Give the calls to {other} a timeout, or a shorter one."
         if killed:
             text = f"the liveness probe of {caller} killed {killed} of its pods"
-            return Finding(text, "Let it test only the container itself.")
+            return failed(text, "Let it test only the container itself.")
         if hanging:
-            return Finding(f"a request to {hanging[0]} hung for {HANG_S:g} s", remedy)
+            return failed(f"a request to {hanging[0]} hung for {HANG_S:g} s", remedy)
         if stalls.call_s < _STALL_S:
             return None
         waited = f"{caller} waited {stalls.call_s:.0f} s on one connection"
         now_s = self.scene.clock()
         for each in self.scene.load_of(self._target_workload):
             if each.unit == RUN and (now_s - each.began_s >= _STALL_S or stalls.abandoned_s >= _ABANDONED_S):
-                return Finding(f"{waited}, and a request of {each.name} hung on it", remedy)
+                return failed(f"{waited}, and a request of {each.name} hung on it", remedy)
         is_worker = any(map(self.scene.is_worker, self._callers))
         return warning(waited, "") if is_worker else None
 
-    async def _explain_readiness(self, cut_s: float) -> Finding | None:
+    async def _explain_readiness(self, cut_s: float) -> Verdict | None:
         """Blame a readiness probe that fails in all pods without the dependency, although requests still passed."""
         load, until_s = self.scene.load_of(self._target_workload), min(self._unready_s, self._back_s) - _LAG_S
         if not self._was_called or not load or any(map(self.scene.is_worker, self._callers)):
@@ -255,12 +263,12 @@ class LinkCut(_LinkOutage):
         if until_s - cut_s >= _PASSING_S and any(
             each.unit == RUN and each.has_passed(cut_s, until_s) for each in load
         ):
-            return Finding(
+            return failed(
                 f"{text}, although its requests still passed", f"Leave {self.dependency} out of them."
             )
         return warning(text, "")
 
-    def _lack_of_evidence(self) -> Finding | None:
+    def _lack_of_evidence(self) -> Verdict | None:
         if not self._target_workload or self.plan.at_once > 1:
             return None
         if self.scene.observer is not None and not self._was_called:

@@ -15,7 +15,8 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS, POD_KILL, POD_OOM, POD_PAUSE
 from balsa_store.client import StoreError
 from balsa_tools.chaos.faults import oom, remedies, strikes
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax, warning
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Landing, Syntax, failed, warning
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.words import selector
 from balsa_tools.chaos.targets import aim, leaders, liveness
 from balsa_tools.evidence import edits
@@ -28,6 +29,7 @@ class PodFault(FaultKind):
     """A fault of some pods of a workload or a label selector."""
 
     usage: ClassVar[str] = "SELECTOR"
+    _struck: Sequence[str] = ()  # the pods that it has stopped
 
     @classmethod
     def syntax(cls, kind: str, words: list[str]) -> Syntax:
@@ -53,6 +55,7 @@ class PodFault(FaultKind):
         raise NotImplementedError
 
     def _note_stopped(self, struck: list[str]) -> list[str]:
+        self._struck = struck
         self.stopped += [f"{each} in {self.entry.namespace}" for each in struck]
         return struck
 
@@ -69,12 +72,12 @@ class PodKill(PodFault):
     async def begin(self) -> list[str]:
         return self._note_stopped(await super().begin())
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Return at once, since a kill has no duration."""
         return None  # a killed pod does not come back, so requests go on avoiding it
 
     def evidence(self) -> list[str]:
-        return [f"{each.partition(' ')[0]} was replaced by a ready pod" for each in self.stopped]
+        return [f"{pod} was replaced by a ready pod" for pod in self._struck]
 
 
 class PodOom(PodFault):
@@ -102,13 +105,13 @@ class PodOom(PodFault):
     def is_hopeless(self, waited_s: float) -> bool:
         return self._crashing(_MAX_FAILED_STARTS) is not None
 
-    async def diagnose(self, why: str) -> Finding | None:
+    async def diagnose(self, why: str) -> Verdict | None:
         """Report a pod that keeps crashing after its container was killed."""
         self._crashed = await asyncio.to_thread(self._crashing, 1) if why else None
         if self._crashed is None:
             return None
         text = f"pod/{meta.name_of(self._crashed)} does not start again after its container was killed"
-        return Finding(text)
+        return failed(text)
 
     def repair(self) -> bool:
         """Delete the crashing pod, unless it has a claim whose data would outlive it."""
@@ -117,10 +120,7 @@ class PodOom(PodFault):
         return bool(delete(self.cluster, [self._crashed], {}))
 
     def evidence(self) -> list[str]:
-        return [
-            f"{each.partition(' ')[0]} was ready again after its container was killed"
-            for each in self.stopped
-        ]
+        return [f"{pod} was ready again after its container was killed" for pod in self._struck]
 
     def _crashing(self, starts: int) -> meta.Object | None:
         """Return a struck pod whose container has been started so many times since, and has ended again."""
@@ -174,7 +174,7 @@ class PodPause(PodFault):
         if self._following is not None:
             self._following.cancel()
 
-    async def diagnose(self, why: str) -> Finding | None:
+    async def diagnose(self, why: str) -> Verdict | None:
         """Report writes in the name of a paused leader, after it has woken and another has taken over."""
         if self._leadership is None or not self._leadership.has_passed:
             return None
@@ -185,13 +185,13 @@ class PodPause(PodFault):
         text = f"pod/{pod} had lost its Lease, and {_STEP_DOWN_S:g} s after its pause its name was still written to"
         return warning(f"{text} {written}", "") if written else None
 
-    def conclude(self) -> Finding | None:
+    def conclude(self) -> Verdict | None:
         """Report a paused leader that took its Lease back from its successor."""
         if self._leadership is None or not self._leadership.was_taken_back:
             return None
         pod, lease = meta.name_of(self._leadership.pod), meta.name_of(self._leadership.lease)
         text = f"after its pause, pod/{pod} overwrote the Lease {lease}, which another leader held"
-        return Finding(text, remedies.STEP_DOWN)
+        return failed(text, remedies.STEP_DOWN)
 
     def evidence(self) -> list[str]:
         if self._leadership is None or not self._leadership.has_passed:

@@ -18,10 +18,11 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS, MAX_LEASE_S
 from balsa_tools.chaos.faults import steady, strikes
 from balsa_tools.chaos.faults.catalog import skip
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Landing, Syntax
 from balsa_tools.chaos.faults.lost_node import UNSYNCED_DATA
 from balsa_tools.chaos.faults.scene import Scene
 from balsa_tools.chaos.probes import work
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, ON_PROCESSES, Entry, Strike
 from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.chaos.targets import aim, dependencies
@@ -126,7 +127,7 @@ class ProcessFault(FaultKind):
         self._machine = min(strikes.place_of(self.cluster, each, strike.fault.kind)[0] for each in struck)
         return struck
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Let the fault last for its time, and skip time meanwhile if the plan says so."""
         if not self.entry.skip_s:
             return await super().finish()

@@ -15,7 +15,8 @@ from balsa_launcher.faults.kinds import KINDS, POD_RESTART
 from balsa_tools.chaos.faults import oom, strikes
 from balsa_tools.chaos.faults.catalog import callers
 from balsa_tools.chaos.faults.catalog import pods as pod_faults
-from balsa_tools.chaos.faults.fault_kind import Finding, Landing, Syntax, unproven
+from balsa_tools.chaos.faults.fault_kind import Landing, Syntax, unproven
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, Entry
 from balsa_tools.chaos.syntax.words import selector
 from balsa_tools.chaos.targets import aim, empty_dirs
@@ -75,7 +76,7 @@ class PodRestart(callers.OutageOfDependency):
         """Never skip a restart."""
         return ""
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Carry out the restart's steps until the target is ready again."""
         steps = self._restart.steps()
         while step := await asyncio.to_thread(next, steps, ""):
@@ -84,7 +85,7 @@ class PodRestart(callers.OutageOfDependency):
             await asyncio.sleep(_POLL_INTERVAL_S)
         return None
 
-    def _lack_of_evidence(self) -> Finding | None:
+    def _lack_of_evidence(self) -> Verdict | None:
         if self.evidence():
             return None
         if self.scene.observer is None and self.scene.was_felt("", self.began_s, self.scene.clock()):

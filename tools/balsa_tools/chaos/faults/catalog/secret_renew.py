@@ -25,8 +25,16 @@ from balsa_tools.chaos.faults.catalog import pods as pod_faults
 from balsa_tools.chaos.faults.credentials import certificates, mounts, renewals, served
 from balsa_tools.chaos.faults.credentials.renewals import Held, names, sentence
 from balsa_tools.chaos.faults.credentials.served import Subject, Wire
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax, unproven, warning
+from balsa_tools.chaos.faults.fault_kind import (
+    FaultKind,
+    Landing,
+    Syntax,
+    failed,
+    unproven,
+    warning,
+)
 from balsa_tools.chaos.faults.scene import Scene
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.planned import EXPECTED_OUTAGE_S, Entry, Strike
 from balsa_tools.chaos.syntax.words import selector
 from balsa_tools.chaos.targets import aim
@@ -113,7 +121,7 @@ class SecretRenew(FaultKind):
             self._lease = self._held.lease
         return pod_faults.names_of(_unique_pods(self._subjects))
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Watch for the grace period whether the pods read their Secrets again, and then end the fault."""
         end_s = self.scene.clock() + self.entry.grace_s + _MARGIN_S
         while self._in_state(_WAITING):
@@ -122,10 +130,10 @@ class SecretRenew(FaultKind):
         self.end()
         return None
 
-    async def diagnose(self, why: str) -> Finding | None:
+    async def diagnose(self, why: str) -> Verdict | None:
         """Return the gravest finding about the renewal, and add the others to the round as remarks."""
         findings = [*self._findings_on_renewed(), *_without_update(self._subjects)]
-        findings.sort(key=lambda each: (not each.is_violation, not each.is_warning))
+        findings.sort(key=lambda each: (not each.is_bug, not each.is_warning))
         for each in findings[1:]:
             self.scene.remark(each.text)
         return next(iter(findings), None)
@@ -173,14 +181,14 @@ class SecretRenew(FaultKind):
     def _in_state(self, state: str) -> list[Subject]:
         return [subject for subject, each in self._states.items() if each == state]
 
-    def _findings_on_renewed(self) -> Iterator[Finding]:
+    def _findings_on_renewed(self) -> Iterator[Verdict]:
         kept, within = self._in_state(_KEPT), f"within {self.entry.grace_s:g} s"
         for name, pods in _grouped([each for each in kept if each.reissued]):
             text = f"{sentence(pods, 'still serves', 'still serve')} the old certificate of {name}"
-            yield Finding(text, f"Reload it when its file changes, or {_RESTART}.")
+            yield failed(text, f"Reload it when its file changes, or {_RESTART}.")
         for name, pods in _grouped([each for each in kept if each.certificate and not each.reissued]):
             text = f"{names(pods)} did not read the served certificate of {name} again {within}"
-            yield Finding(text, f"Reload it when its file changes, or {_RESTART}.")
+            yield failed(text, f"Reload it when its file changes, or {_RESTART}.")
         for name, pods in _grouped([each for each in kept if not each.certificate]):
             text = f"{names(pods)} did not read the Secret {name} again {within}"
             yield warning(text, f"If it can change, read it for each use, or {_RESTART}.")
@@ -208,7 +216,7 @@ def _is_updated(subject: Subject) -> bool:
     return subject.use.way == mounts.FILE and not subject.is_exempt()
 
 
-def _without_update(subjects: Sequence[Subject]) -> Iterator[Finding]:
+def _without_update(subjects: Sequence[Subject]) -> Iterator[Verdict]:
     """Yield a finding for each Secret that pods never get again, or are not meant to."""
     groups: dict[tuple[str, str, str, bool], list[Subject]] = {}
     for each in subjects:
@@ -225,7 +233,7 @@ def _without_update(subjects: Sequence[Subject]) -> Iterator[Finding]:
         else:
             (how, remedy), what = _NEVER_UPDATED[way], "the certificate of" if is_served else "the Secret"
             text = f"{sentence(_unique_pods(group), 'gets', 'get')} {what} {name} {how}, where it is never updated"
-            yield (Finding if is_served else warning)(text, f"{remedy}, or {_RESTART}.")
+            yield (failed if is_served else warning)(text, f"{remedy}, or {_RESTART}.")
 
 
 def _renew(client: ClusterClient, subjects: Sequence[Subject], for_s: float, holder: int) -> Held:

@@ -12,8 +12,9 @@ from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import KINDS, TIME_SKIP
 from balsa_launcher.wording import elapsed
 from balsa_tools.chaos.faults import time_skip
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax, unproven
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Landing, Syntax, unproven
 from balsa_tools.chaos.faults.scene import Scene
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax import words
 from balsa_tools.chaos.syntax.planned import Entry
 from balsa_tools.chaos.syntax.words import BadPlan
@@ -52,14 +53,14 @@ class TimeSkip(FaultKind):
         self.planned_s = None
         return [self.entry.target]
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Skip the time, and return what went wrong meanwhile."""
         skipped_s, finding = await in_run(self.cluster, self.entry, self.scene)
         self.was_in_vain = not skipped_s
         return finding
 
 
-async def in_run(cluster: ClusterClient, entry: Entry, scene: Scene) -> tuple[int, Finding | None]:
+async def in_run(cluster: ClusterClient, entry: Entry, scene: Scene) -> tuple[int, Verdict | None]:
     """Skip the cluster's time as a fault of a run asks. Return the seconds that were skipped, and why they are too
     few. A skip that fails leaves its round unproven, and fails no run.
     """

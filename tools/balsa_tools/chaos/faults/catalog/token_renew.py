@@ -33,8 +33,9 @@ from balsa_tools.chaos.faults.credentials.presented import (
     Presented,
 )
 from balsa_tools.chaos.faults.credentials.renewals import Held, names, sentence
-from balsa_tools.chaos.faults.fault_kind import FaultKind, Finding, Landing, Syntax, unproven
+from balsa_tools.chaos.faults.fault_kind import FaultKind, Landing, Syntax, failed, unproven
 from balsa_tools.chaos.faults.scene import Scene
+from balsa_tools.chaos.results.verdicts import Verdict
 from balsa_tools.chaos.syntax.planned import Entry
 from balsa_tools.chaos.syntax.words import selector
 from balsa_tools.chaos.targets import aim
@@ -115,7 +116,7 @@ class TokenRenew(FaultKind):
         await self._expire_old_tokens(projection)
         return pod_faults.names_of(list(projection.pods))
 
-    async def finish(self) -> Finding | None:
+    async def finish(self) -> Verdict | None:
         """Follow which tokens the pods present, and renew once more for those whose old token was never seen."""
         await self._follow()
         # A pod whose first call came after the renewal has the new token even if it reads the file only once.
@@ -125,7 +126,7 @@ class TokenRenew(FaultKind):
             await self._follow()
         return None
 
-    async def diagnose(self, why: str) -> Finding | None:
+    async def diagnose(self, why: str) -> Verdict | None:
         """Report the pods that kept their old token, or say why nothing was proven."""
         self._is_broken = bool(why)
         with suppress(ClusterError):
@@ -202,7 +203,7 @@ class TokenRenew(FaultKind):
     def _in_state(self, state: str) -> list[meta.Object]:
         return [self._pods[uid] for uid, each in self._states.items() if each == state]
 
-    def _find_stale_token_use(self) -> Finding | None:
+    def _find_stale_token_use(self) -> Verdict | None:
         stale = self._in_state(STALE)
         crashed = [
             each for each in self._in_state(_EXITED) if self._presented[meta.uid_of(each)].was_refused()
@@ -214,14 +215,14 @@ class TokenRenew(FaultKind):
             audience = self._presented[meta.uid_of(stale[0])].refused_audience()
             token = f"the token for {audience}" if audience else "the token"
             of_one = f"still presents {token} that it read at its start"
-            return Finding(
+            return failed(
                 sentence(stale, of_one, f"still present {token} that they read at their start"), remedy
             )
         if crashed:
-            return Finding(f"{names(crashed)} kept the old token, and exited when that was refused", remedy)
+            return failed(f"{names(crashed)} kept the old token, and exited when that was refused", remedy)
         return None
 
-    async def _explain_unproven(self) -> Finding | None:
+    async def _explain_unproven(self) -> Verdict | None:
         self._remark_on_audiences()
         if silent := self._in_state(SILENT):
             if legacy := await asyncio.to_thread(_legacy_token, self.cluster, silent):
