@@ -92,3 +92,11 @@ def test_a_selector_that_matches_the_pods_of_another_workload_does_not_name_them
     deploy(cluster, "web")
     run(cluster, "--rounds 1 --recover 1s --fault 'pod-kill deployment/web count=2'")
     assert list(cluster.names("pods")) == ["ledger-1"]
+
+
+@pytest.mark.costly
+def test_a_restart_waits_for_the_pods_of_its_own_workload(cluster):
+    deploy(cluster, "ledger", labels={"app": "web"})
+    deploy(cluster, "web", node="")
+    output = run(cluster, "--rounds 1 --recover 1s --fault 'pod-restart deployment/web'")
+    assert "deployment/web was not ready again" in output

@@ -139,9 +139,9 @@ class _Restart:
 
     def _list_target_pods(self) -> list[meta.Object]:
         namespace = self._entry.namespace
-        return aim.listed(
-            self._client, PODS, namespace, aim.selector(self._client, self._entry.target, namespace)
-        )
+        target = self._entry.target
+        pods = aim.listed(self._client, PODS, namespace, aim.selector(self._client, target, namespace))
+        return [pod for pod in pods if strikes.belongs_to(pod, target)]
 
 
 def _kill_container(client: ClusterClient, pod: meta.Object) -> None:
