@@ -169,6 +169,8 @@ async def _stored(
     """Return the last changes that the store has, including the values that have outlasted a compaction."""
     if limit < min(until - after, _MAX_SEARCHED):
         after = await _before_last_changes(store, key, range_end, after, until, limit)
+    # One revision may delete a whole range, and a watch would bring all its previous values at once.
+    prev_kv = not range_end or limit >= _MAX_SEARCHED
     changes: deque[KeyChange] = deque(maxlen=limit)
     start = after + 1
     while True:
@@ -179,11 +181,21 @@ async def _stored(
                 )
                 changes.clear()
                 changes.extend(_change(Event(kv)) for kv in reversed(kept.kvs) if kv.mod_revision < start)
-            await _replay(store, key, range_end, start, until, changes)
+            await _replay(store, key, range_end, start, until, changes, prev_kv=prev_kv)
         except Compacted as error:
             start = max(start + 1, error.revision)
         else:
-            return list(changes)
+            return [change if prev_kv else await _with_previous(store, change) for change in changes]
+
+
+async def _with_previous(store: StoreClient, change: KeyChange) -> KeyChange:
+    """Add to a change what its key held before, unless that is compacted."""
+    with suppress(Compacted):
+        for before in (await store.range(change.key, revision=change.revision - 1)).kvs:
+            return replace(
+                change, previous=before.value, lease=before.lease if change.is_delete else change.lease
+            )
+    return change
 
 
 async def _before_last_changes(
@@ -242,12 +254,14 @@ async def _replay(
     start: int,
     until: int,
     changes: deque[KeyChange],
+    *,
+    prev_kv: bool = False,
     only_deletions: bool = False,
 ) -> None:
     """Append the changes from one revision up to another. With `only_deletions`, no value is read. Raises
     StoreError."""
     filters = ["NOPUT"] if only_deletions else []
-    watch = store.watch(key, range_end, start, prev_kv=not only_deletions, filters=filters)
+    watch = store.watch(key, range_end, start, prev_kv=prev_kv, filters=filters)
     try:
         async with asyncio.timeout(None) as silence:
             has_progress = True

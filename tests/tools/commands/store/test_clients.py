@@ -235,13 +235,25 @@ async def test_history_reads_only_the_values_that_it_shows(shell, monkeypatch, k
         key = f"/{step[1]}".encode()
         await (shell.user.put(key, b"v") if step[0] == "+" else shell.user.delete_range(key))
     if is_compacted:
-        await shell.user.compact(8)
+        await shell.user.compact(
+            7
+        )  # This revision creates a key, so no compacted value lingers as its previous one.
     everything = await shell.documents(f"history {keys} --limit 0")
     monkeypatch.setattr(key_history, "_change", seen := Mock(wraps=key_history._change))
     for limit in range(1, 12):
         seen.reset_mock()
         assert await shell.documents(f"history {keys} --limit {limit}") == everything[-limit:]
         assert sum(bool(call.args[0].kv.value) for call in seen.call_args_list) <= limit
+
+
+async def test_history_reads_only_the_shown_values_of_a_deleted_range(shell, monkeypatch):
+    for key in (b"/a", b"/b", b"/c"):
+        await shell.user.put(key, b"v")
+    await shell.user.delete_range(b"/", b"0")
+    everything = await shell.documents("history --prefix / --limit 0")
+    monkeypatch.setattr(key_history, "_change", seen := Mock(wraps=key_history._change))
+    assert await shell.documents("history --prefix / --limit 1") == everything[-1:]
+    assert not any(call.args[0].prev_kv for call in seen.call_args_list)
 
 
 async def test_locks_are_those_of_a_member_that_has_a_leader(monkeypatch):
