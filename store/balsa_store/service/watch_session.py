@@ -100,6 +100,10 @@ class WatchSession(ABC):
     async def write(self, data: bytes) -> None:
         """Send data, and wait while the client is slow."""
 
+    async def write_pieces(self, pieces: list[bytes]) -> None:
+        """Send the pieces of encoded responses in one write."""
+        await self.write(b"".join(pieces))
+
     # -- the loop --
 
     async def serve(self) -> None:
@@ -167,12 +171,12 @@ class WatchSession(ABC):
                     pieces.append(piece)
                     size += len(piece)
                     if size >= WRITE_BYTES:
-                        await self.write(b"".join(pieces))
+                        await self.write_pieces(pieces)
                         pieces = []
                         size = 0
                         await asyncio.sleep(0)
             if pieces:
-                await self.write(b"".join(pieces))
+                await self.write_pieces(pieces)
             self._observer.sent()
             # `on_ready` is not called for history that is still to be sent, so only yield to other tasks.
             if self._hub.sync(self._watch) or not self._watch.is_idle:

@@ -10,6 +10,8 @@ import pytest
 from aiohttp import web
 
 from balsa_store.api.http.server import Stream
+from balsa_store.errors import NoLeader
+from balsa_store.service.service import StoreService
 from tests.store.members import client_context_of, running_cluster
 from tests.support.waiting import eventually
 
@@ -162,3 +164,43 @@ async def test_a_stream_is_freed_without_the_garbage_collector(http, path):
         await eventually(lambda: count() <= before)
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize(
+    ("path", "message"),
+    [("watch", {"create_request": {"key": "aw==", "start_revision": 1}}), ("lease/keepalive", {"ID": 7})],
+)
+async def test_each_response_has_a_chunk_of_its_own(http, path, message):
+    await post(http, "kv/put", key="aw==")
+    async with http.post(f"/v3/{path}", data=json.dumps(message) * 3) as response:
+        chunk = b""
+        count = 0
+        while count < 3:
+            data, is_whole = await response.content.readchunk()
+            chunk += data
+            if is_whole:
+                assert "result" in json.loads(chunk)
+                chunk = b""
+                count += 1
+
+
+async def test_a_renewal_with_an_invalid_token_gets_401(http):
+    await post(http, "lease/grant", ID=7, TTL=60)
+    await post(http, "auth/user/add", name="root", password="secret")
+    await post(http, "auth/user/grant", user="root", role="root")
+    await post(http, "auth/enable")
+    headers = {"Authorization": "outdated.1"}
+    async with http.post("/v3/lease/keepalive", json={"ID": 7}, headers=headers) as response:
+        assert response.status == 401
+        assert (await response.json())["error"]["grpc_code"] == 16
+
+
+@pytest.mark.parametrize("path", ["watch", "lease/keepalive", "election/observe"])
+async def test_a_stream_that_needs_a_missing_leader_gets_503(http, monkeypatch, path):
+    def require_leader(_):
+        raise NoLeader
+
+    monkeypatch.setattr(StoreService, "require_leader", require_leader)
+    async with http.post(f"/v3/{path}", json={}, headers={"Grpc-Metadata-hasleader": "true"}) as response:
+        assert response.status == 503
+        assert (await response.json())["error"]["message"] == "etcdserver: no leader"

@@ -2,6 +2,9 @@
 
 A watch's request messages may come at any time while responses flow. When the member stops, a stream that has no
 end of its own gets a last line with code 14, as in etcd.
+
+Simple clients parse one HTTP chunk at a time, and judge a call by its status. So each line has a chunk of its own,
+and a stream that fails before its first line has the status of its error.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from balsa_store.api.gateway import encode as encode
 from balsa_store.api.gateway.auth import caller_of
 from balsa_store.api.gateway.messages import MessageSplitter
 from balsa_store.api.gateway.names import decode
-from balsa_store.api.gateway.routes import StreamHandler, error_line
+from balsa_store.api.gateway.routes import HTTP_STATUS, StreamHandler, error_line
 from balsa_store.api.http.parser import Request as HttpRequest
 from balsa_store.api.http.server import Stream
 from balsa_store.client import channel_frames as frames
@@ -140,11 +143,11 @@ class JsonStreams:
                 async for results in answers:
                     request.client.renewed(service, results)
                     stream.sent_messages += len(results)
-                    await stream.write(b"".join(map(self._renewal, results)))
+                    await stream.write_each(map(self._renewal, results))
             _raise_if_stopped(stream)
         except RequestError as error:
             request.client.note_request("LeaseKeepAlive", service, None, error)
-            await stream.write(error_line(error))
+            await _fail(stream, error)
 
     def _renewal(self, result: LeaseResult) -> bytes:
         header = encode.encode_header(self._service.header())
@@ -161,7 +164,7 @@ class JsonStreams:
             await self._observe(request, stream, incoming)
         except asyncio.CancelledError:
             if stream.is_stopped:
-                await stream.write(error_line(ServerStopped()))
+                await _fail(stream, ServerStopped())
             raise
 
     async def _observe(self, request: HttpRequest, stream: Stream, incoming: Messages) -> None:
@@ -177,7 +180,7 @@ class JsonStreams:
                     await stream.write(b'{"result":{"header":%b,"kv":%b}}\n' % fields)
         except RequestError as error:
             request.client.note_request("Observe", service, message, error)
-            await stream.write(error_line(error))
+            await _fail(stream, error)
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
         stream.attach(lambda _: None, lambda: None)  # Otherwise the stream would keep the request's body.
@@ -190,12 +193,19 @@ class JsonStreams:
                     stream.sent_messages += 1
                     await stream.write(self._blob(blob, remaining))
         except DownloadEnded as error:
-            await stream.write(error_line(error))
+            await _fail(stream, error)
 
     def _blob(self, data: bytes, remaining: int) -> bytes:
         header = encode.encode_header(self._service.header())
         blob = b2a_base64(data, newline=False)
         return b'{"result":{"header":%b,"remaining_bytes":"%d","blob":"%b"}}\n' % (header, remaining, blob)
+
+
+async def _fail(
+    stream: Stream, error: RequestError, encode_error: Callable[[RequestError], bytes] = error_line
+) -> None:
+    stream.status = HTTP_STATUS[error.code]
+    await stream.write(encode_error(error))
 
 
 def _raise_if_stopped(stream: Stream) -> None:
@@ -234,7 +244,7 @@ class JsonWatch(WatchSession):
         try:
             await self.serve()
         except RequestError as error:
-            await self._stream.write(self._encode_error(error))
+            await _fail(self._stream, error, self._encode_error)
 
     def _encode_error(self, error: RequestError) -> bytes:
         return error_line(error)
@@ -263,6 +273,9 @@ class JsonWatch(WatchSession):
     async def write(self, data: bytes) -> None:
         await self._stream.write(data)
 
+    async def write_pieces(self, pieces: list[bytes]) -> None:
+        await self._stream.write_each(pieces)
+
 
 class _PackedWatch(JsonWatch):
     """A watch whose requests are JSON, and whose responses are msgpack. It sends no fragments."""
@@ -273,6 +286,9 @@ class _PackedWatch(JsonWatch):
 
     def _encode_error(self, error: RequestError) -> bytes:
         return frames.pack(0, frames.ERROR, error_line(error))
+
+    async def write_pieces(self, pieces: list[bytes]) -> None:
+        await self.write(b"".join(pieces))  # A frame has its own length, so chunks mean nothing.
 
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
         self._stream.sent_messages += 1

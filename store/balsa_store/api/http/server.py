@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Protocol, cast
@@ -397,6 +397,7 @@ class Stream(ABC):
         self.received_messages = 0  # The handler counts these two, since only it knows where a message ends.
         self.sent_messages = 0
         self.ended = False
+        self.status = 200  # The status and the content type are sent with the first write.
         self.content_type = "application/json"
         self.on_lost_callback: Callable[[], None] = lambda: None
         self.lost = asyncio.Event()  # The handler has to end.
@@ -439,6 +440,10 @@ class Stream(ABC):
         """Send a part of the response, and wait while the client is slow. Raises ConnectionResetError when the
         client has gone."""
 
+    async def write_each(self, messages: Iterable[bytes]) -> None:
+        """Send several messages in one write, and frame each by itself. Raises what `write` raises."""
+        await self.write(b"".join(messages))
+
     @abstractmethod
     async def refuse(self, response: Response) -> None:
         """Send an error instead of starting the stream, and end the request."""
@@ -452,7 +457,10 @@ class _HttpStream(Stream):
         self._started = self._is_refused = False
 
     async def write(self, data: bytes) -> None:
-        piece = chunk(data) if self._is_chunked else data
+        await self.write_each((data,))
+
+    async def write_each(self, messages: Iterable[bytes]) -> None:
+        piece = b"".join(map(chunk, messages) if self._is_chunked else messages)
         if not self._started:
             self._started = True
             piece = self._head() + piece
@@ -485,5 +493,7 @@ class _HttpStream(Stream):
 
     def _head(self) -> bytes:
         if self._is_chunked:
-            return self._connection.for_origin(head(200, self.content_type, None))
-        return self._connection.for_origin(_head_start(200, self.content_type, keep_alive=False) + b"\r\n")
+            return self._connection.for_origin(head(self.status, self.content_type, None))
+        return self._connection.for_origin(
+            _head_start(self.status, self.content_type, keep_alive=False) + b"\r\n"
+        )
