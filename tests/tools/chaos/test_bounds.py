@@ -179,4 +179,4 @@ def test_what_a_function_answers(tmp_path, monkeypatch, capfd, name, problem):
         monkeypatch.setattr(os, "fdopen", lambda descriptor, _: os.close(descriptor) or answers)
         user_function.serve(f"{tmp_path}/own_checks.py:{name}")
         answers.seek(0)
-        assert list(map(json.loads, answers)) == ["", problem]
+        assert list(map(json.loads, answers)) == [["", False], [problem, False]]

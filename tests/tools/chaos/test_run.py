@@ -125,6 +125,8 @@ def test_for_programs(cluster):
                     "reason": "Available is False",
                     "tolerate_s": 3.0,
                     "skipped_s": 0,
+                    "is_unreadable": False,
+                    "is_silence": False,
                 }
             ],
             "recovery_s": 1.8,
@@ -311,6 +313,16 @@ def test_killed_pods_have_to_be_replaced(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("flag", "exits"), [("", []), (" --require-proof", ["exit 3"])])
+def test_one_fault_that_is_left_out_fails_only_a_run_that_requires_proof(cluster, flag, exits):
+    faults = "--fault 'pause node-1 for=1s' --fault 'kill store leader for=1s' --spare store-1"
+    output = cluster.balsa(f"{RUN} --rounds 2 {faults}{flag}")
+    assert "  ? no fault  kill the leader of store for 1.0 s was left out" in output
+    assert "Nothing failed, but 1 fault proved nothing." in output
+    assert ("--require-proof" in output.partition("replay: ")[2]) == bool(flag)
+    assert [line for line in output.splitlines() if line.startswith("exit ")] == exits
+
+
 def test_faults_that_cannot_be_injected_prove_nothing(cluster):
     assert run(cluster, "--rounds 1 --fault 'kill store leader for=1s' --spare store-1") == text("""
                   kill the leader of store for 1.0 s was left out: store-1 leads, and is spared

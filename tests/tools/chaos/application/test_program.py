@@ -40,7 +40,8 @@ input()
 COMMAND = """
 import asyncio, pathlib, shlex, sys
 from balsa_launcher.home import Home
-from balsa_tools.chaos import checks, command_probe
+from balsa_tools.chaos.probes import command_probe
+from balsa_tools.chaos.syntax import checks
 async def main():
     check = checks.of_command(shlex.join(["sh", "-c", sys.argv[1]]), 0)
     async with command_probe.opened(check, Home(pathlib.Path.cwd())) as probe:

@@ -27,4 +27,5 @@ recording   recording.py runs traffic.py, watching.py, compacting.py and padding
 the history records.py; words.py describes its parts, summary.py what was checked, and situations.py what was met
 the rules   verify.py applies key_rules.py, watch_rules.py, member_rules.py and time_rules.py, on replay.py
 Kubernetes  kubernetes_rules.py and api_rules.py, which api_clients.py feeds from a real API
+the search  linearizability.py looks for an order of the operations; the store's tests use it
 """

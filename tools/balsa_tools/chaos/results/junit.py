@@ -59,7 +59,7 @@ def suite(
             filter(None, (verdict.statement, *verdict.evidence))
         )
     parent.set("tests", str(len(parent.findall("testcase"))))
-    for attribute, kind in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
+    for attribute, kind in (("errors", "error"), ("failures", "failure"), ("skipped", "skipped")):
         parent.set(attribute, str(len(parent.findall(f"testcase/{kind}"))))
     return f'<?xml version="1.0" encoding="utf-8"?>\n{printable(tostring(root, encoding="unicode"))}\n'
 

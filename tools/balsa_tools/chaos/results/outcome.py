@@ -423,10 +423,9 @@ class Outcome:
         return base
 
     def failures(self) -> list[Verdict]:
-        """Return all that fails the run: `violations`, and the failed verdicts of the rounds that have none."""
-        rounds = {verdict.round for verdict in self.violations if verdict.round}
-        bugs = [verdict for verdict in self.verdicts if verdict.is_bug and verdict.round not in rounds]
-        return [*self.violations, *bugs]
+        """Return all that fails the run. The failed verdict on a workload only explains its round's violations."""
+        bugs = [verdict for verdict in self.verdicts if verdict.is_bug]
+        return [*self.violations, *bugs] if self.is_of_program else self.violations or bugs
 
     def invariants(self) -> list[Verdict]:
         """Return a verdict for each of the user's invariants."""
@@ -615,6 +614,8 @@ class Outcome:
         stopped = dict.fromkeys(
             pod for each in self.rounds for fault in each.blows for pod in fault.stopped_pods
         )
+        if not stopped and any(verdict.workload for verdict in self.verdicts):
+            return "It stopped none of your pods."
         if not stopped:
             return "It stopped none of your pods; `balsa chaos deployment/NAME` targets them."
         if self.verdicts and len(stopped) > 1:  # the rounds have named them

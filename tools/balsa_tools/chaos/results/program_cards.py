@@ -101,7 +101,7 @@ def _log(verdict: Verdict, has_replicas: bool) -> Markup:
 def _trial_row(verdict: Verdict, habit: str) -> list[object]:
     title = _link(verdict) if verdict.result in (FAILED, UNPROVEN) else signed(verdict, verdict.title)
     evidence = (tag("div", printable(line), class_="muted") for line in verdict.evidence)
-    faults = tag("div", *(tag("div", span) for span in verdict.spans))
+    faults = tag("div", *(tag("div", span, class_="span") for span in verdict.spans))
     return [habit, title, faults, tag("div", printable(verdict.statement), *evidence)]
 
 

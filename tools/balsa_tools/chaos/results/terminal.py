@@ -34,10 +34,12 @@ def _habit_lines(outcome: Outcome) -> Iterator[str]:
 def _cluster_lines(outcome: Outcome) -> Iterator[str]:
     if outcome.calls:
         yield f"  seen: {', '.join(map(str, outcome.calls))}"
-    # Without a workload, each failed round gets a sentence below, and the others need no line.
-    yield from verdict_lines(
-        [verdict for verdict in outcome.all_verdicts() if outcome.verdicts or verdict.result is UNPROVEN]
-    )
+    verdicts = outcome.all_verdicts()
+    if not outcome.verdicts:
+        # Failures and doubts get sentences below. Only a `?` that the headline counts needs a line.
+        is_explained = outcome.interrupted or outcome.doubts
+        verdicts = [verdict for verdict in verdicts if verdict.result is UNPROVEN and not is_explained]
+    yield from verdict_lines(verdicts)
     yield from (f"  ✓ {verdict.text}" for verdict in outcome.invariants() if verdict.has_held)
     if outcome.checked and outcome.has_own_checks:
         yield _OWN_GUARANTEES

@@ -152,10 +152,12 @@ class Verdict:
 
 
 def worst_first(verdicts: Iterable[Verdict]) -> list[Verdict]:
-    """Sort verdicts by their result. Among equals, warnings and longer outages come first."""
-    return sorted(
-        verdicts, key=lambda verdict: (verdict.result.rank, not verdict.is_warning, -verdict.outage_s)
-    )
+    """Sort verdicts by their result. Among equals that did not hold, warnings and longer outages come first."""
+
+    def gravity(verdict: Verdict) -> tuple[int, bool, float]:
+        return verdict.result.rank, not verdict.is_warning, 0.0 if verdict.has_held else -verdict.outage_s
+
+    return sorted(verdicts, key=gravity)
 
 
 def reservations(verdicts: Sequence[Verdict]) -> list[str]:

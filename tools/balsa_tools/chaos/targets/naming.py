@@ -29,4 +29,4 @@ class Named:
             target = [f"namespace/{self.namespace}"]
         else:
             target = [*self.workloads, "-n", self.namespace] if self.workloads else []
-        return f"`balsa chaos {shlex.join([*target, '--rounds', '1', '--fault', fault])}`"
+        return f"balsa chaos {shlex.join([*target, '--rounds', '1', '--fault', fault])}"

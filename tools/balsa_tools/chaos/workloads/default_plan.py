@@ -89,7 +89,7 @@ class Target:
             Verdict(
                 UNPROVEN,
                 "the run does not name it, and its connections cannot be reset. "
-                f"To replace its pods, run {self._restart_command(callee)}.",
+                f"To replace its pods, run `{self._restart_command(callee)}`.",
                 fault=POD_RESTART,
                 label=f"{callee.name} not restarted",
             )

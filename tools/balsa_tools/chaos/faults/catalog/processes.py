@@ -108,7 +108,7 @@ class ProcessFault(FaultKind):
             fault += f" skip={self.entry.skip_s}s wait={self.entry.pod_wait_s:g}s"
         return (
             f"{pod['spec']['nodeName']} runs {workload_of(pod)} in {meta.namespace_of(pod)}, which this run "
-            f"does not name. To end its pods too, run {self.scene.named.command(fault)}."
+            f"does not name. To end its pods too, run `{self.scene.named.command(fault)}`."
         )
 
     async def begin(self) -> list[str]:
