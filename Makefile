@@ -17,7 +17,7 @@ CHOSEN = $(filter -k% -m% tests%,$(ARGS))
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers fuzz docs pictures kubernetes-api lock format bench clean
+.PHONY: sim sim-cluster sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos gallery-servers gallery-bugs fuzz docs pictures kubernetes-api lock format bench clean
 
 help:
 	@awk -F ':.*## ' '/^##@ / {print gap substr($$0, 5); gap = "\n"} \
@@ -88,6 +88,9 @@ gallery-chaos: .venv/.dev ## run balsa chaos on example applications, each with 
 
 gallery-servers: .venv/.dev ## the same with real servers and frameworks; needs Go, Maven, npm, Redis and PostgreSQL
 	@$(BIN)/python -m tests.examples.servers.gallery $(ARGS)
+
+gallery-bugs: .venv/.dev ## run balsa chaos --app on reported bugs of etcd's clients; needs Go, Maven and npm (ARGS="--seeds 1,2,3", --confirm)
+	@$(BIN)/python -m tests.examples.reported_bugs.gallery $(ARGS)
 
 ##@ Simulations
 
