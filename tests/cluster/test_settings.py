@@ -102,6 +102,7 @@ DECLARED = {
     "proxy-mode": ("userspace", "shared"),
     "ingress-nginx": ("off", "saved shared"),
     "handover": ("expiry", "saved shared"),
+    "failover": ("etcd", "saved shared"),
     "auto-compaction-retention": ("10m", "saved shared"),
     "zones": ("a,b", "saved"),
     "node-memory": ("1Gi", "saved"),

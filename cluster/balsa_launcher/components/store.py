@@ -65,6 +65,7 @@ def _command_line_flags(place: Place) -> tuple[str, ...]:
         f"--join-cert-file={home.pki}/store-client.crt",
         f"--join-key-file={home.pki}/store-client.key",
         *([f"--election-timeout={ELECTION_TIMEOUT_MS}"] if _is_shared(spec, name) else []),
+        *(["--failover=timeout"] if spec.is_strict() else []),
         *(["--stay-learner"] if spec.other_servers() else []),  # `machines.voters` promotes it
     )
 

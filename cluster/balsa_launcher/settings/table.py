@@ -435,6 +435,17 @@ SETTINGS: list[Setting] = [
         help="when a standby takes over from a dead scheduler or controller manager: immediately (quick), "
         "or when its Lease expires, as in Kubernetes (expiry)",
     ),
+    ComponentFlag(
+        name="failover",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
+        components=("store",),
+        choices=("quick", "etcd"),
+        default="quick",
+        help="when the store replaces a dead leader: as soon as its connections close (quick), or only after a "
+        "fixed election timeout (etcd)",
+    ),
     Retention(
         name="auto-compaction-retention",
         is_saved=True,

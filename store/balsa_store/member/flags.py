@@ -260,6 +260,13 @@ def _tuning_flags(parser: Parser) -> None:
         help="time without a leader after which an election starts",
     )
     add(
+        "--failover",
+        choices=("quick", "timeout", "etcd"),
+        default="quick",
+        help="quick: also start an election when the leader's connection closes; timeout: always wait for the "
+        "election timeout; etcd: also do not lengthen that timeout on a slow machine",
+    )
+    add(
         "--snapshot-count",
         type=go_flags.integer,
         default=10_000,

@@ -48,8 +48,8 @@ from balsa_store.member.exit_statuses import fatal
 from balsa_store.member.frontends import Frontends
 from balsa_store.member.join import ask_cluster, join_context
 from balsa_store.member.settings import PeerTrust
+from balsa_store.raft.config import Failover, RaftConfig
 from balsa_store.raft.config import Limits as RaftLimits
-from balsa_store.raft.config import RaftConfig
 from balsa_store.raft.engine import RaftNode
 from balsa_store.raft.errors import (
     Corrupted,
@@ -385,6 +385,7 @@ async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> R
             refuses_peers_while_alone=args.peer_trust is PeerTrust.ANYBODY and settings.is_alone(args),
             heartbeat_interval_s=args.heartbeat_interval / 1000,
             election_timeout_s=args.election_timeout / 1000,
+            failover=Failover(args.failover),
             snapshot_count=args.snapshot_count,
             limits=RaftLimits(request_bytes=RaftLimits().request_bytes + settings.extra_request_bytes(args)),
         )

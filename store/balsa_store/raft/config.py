@@ -12,6 +12,7 @@ import socket
 import ssl
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import StrEnum
 from pathlib import Path
 
 from balsa_store.raft.interface import Member
@@ -22,6 +23,14 @@ MIN_HEARTBEATS_PER_ELECTION = 4
 
 KIB = 1024
 MIB = 1024 * KIB
+
+
+class Failover(StrEnum):
+    """How a member finds out that its leader has failed."""
+
+    QUICK = "quick"  # by the leader's closed connection, or else by a timeout that grows on a slow machine
+    TIMEOUT = "timeout"  # only by that timeout
+    ETCD = "etcd"  # only by a fixed timeout
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +104,7 @@ class RaftConfig:
     certificate, anybody could read the log there."""
     heartbeat_interval_s: float = HEARTBEAT_INTERVAL_S
     election_timeout_s: float = ELECTION_TIMEOUT_S
+    failover: Failover = Failover.QUICK
     snapshot_count: int = 10_000
     """Entries applied since the last snapshot at which the next one is taken."""
     catch_up_entries: int = 5_000

@@ -18,7 +18,8 @@ STALL_MEMORY_S = 20.0
 
 
 class Stretch:
-    def __init__(self, timeout_s: float) -> None:
+    def __init__(self, timeout_s: float, most_stretch: float = MOST_STRETCH) -> None:
+        self._longest_s = most_stretch * timeout_s
         self.timeout_s = self._usual_s = timeout_s
         self._last_sync_s = self._sync_s = 0.0
         self._last_stall_s = self._stall_s = 0.0
@@ -54,5 +55,5 @@ class Stretch:
         wanted_s = DELAYS_PER_TIMEOUT * (self._sync_s + self._stall_s)
         if wanted_s <= self._usual_s == before:
             return False
-        self.timeout_s = min(max(self._usual_s, wanted_s), MOST_STRETCH * self._usual_s)
+        self.timeout_s = min(max(self._usual_s, wanted_s), self._longest_s)
         return self.timeout_s != before

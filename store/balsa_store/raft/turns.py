@@ -24,10 +24,10 @@ import time
 from collections.abc import Callable
 
 from balsa_base.program import logs
-from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.config import Failover, RaftConfig
 from balsa_store.raft.core.replica import Replica
 from balsa_store.raft.interface import Stopped
-from balsa_store.raft.stretch import Stretch
+from balsa_store.raft.stretch import MOST_STRETCH, Stretch
 
 SLOW_SYNC_S = 0.004
 """A disk whose syncs take longer on average gets a thread."""
@@ -64,7 +64,9 @@ class Turns:
         self._busy = False  # true from `step` to `complete`, while a thread may be syncing the log
         self._ended = False
         self._sync_average_s = 0.0
-        self._stretch = Stretch(config.election_timeout_s)
+        self._stretch = Stretch(
+            config.election_timeout_s, 1 if config.failover is Failover.ETCD else MOST_STRETCH
+        )
         self._syncing: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0

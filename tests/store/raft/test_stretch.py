@@ -57,3 +57,9 @@ def test_suspensions_are_no_overload_and_hide_none():
 def test_a_change_of_the_timeout_is_told_once():
     stretch = Stretch(1.0)
     assert [stretch.synced(2, is_leader=False) for _ in range(3)] == [False, True, False]
+
+
+def test_a_timeout_that_may_not_stretch_stays_as_it_is():
+    stretch = Stretch(1.0, most_stretch=1)
+    assert [stretch.synced(3.0, is_leader=False) for _ in range(3)] == [False] * 3
+    assert stretch.timeout_s == 1.0

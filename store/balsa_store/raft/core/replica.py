@@ -28,7 +28,7 @@ from collections.abc import Callable
 
 from balsa_base.program import logs
 from balsa_store.raft.codec import Message
-from balsa_store.raft.config import RaftConfig
+from balsa_store.raft.config import Failover, RaftConfig
 from balsa_store.raft.core.adapter import Clock, Core
 from balsa_store.raft.core.applier import Applier
 from balsa_store.raft.core.compaction import Compaction
@@ -429,14 +429,19 @@ class Replica:
                 self._connected.add(peer)
                 self.core.connected(peer)
                 self._candidacy.peer_connected(self._clock(), peer, self._connected)
+                if (
+                    self._config.failover is not Failover.QUICK
+                ):  # The requests that were on their way are lost.
+                    self.leadership.disconnected(peer)
                 if self.core.is_leader:
                     self.core.broadcast_due = True
             elif what is False:
                 self._connected.discard(peer)
                 self.core.disconnected(peer)
                 self._replication.reset(peer)
-                self._candidacy.peer_disconnected(self._clock(), peer)
-                self.leadership.disconnected(peer)
+                if self._config.failover is Failover.QUICK:
+                    self._candidacy.peer_disconnected(self._clock(), peer)
+                    self.leadership.disconnected(peer)
             else:
                 assert isinstance(what, dict)
                 self._handlers[what["type"]](peer, what)
