@@ -50,6 +50,7 @@ def _flags_of_store(words: list[str]) -> list[str]:
     parser.add_argument("--store-only", nargs="?", const="on")
     parser.add_argument("--stores")
     parser.add_argument("--auto-compaction-retention")
+    parser.add_argument("--failover")
     parser.add_argument("--plain-http", nargs="?", const="on")
     parser.add_argument("--flag", action="append", default=[])
     given = vars(parser.parse_known_args(words)[0])

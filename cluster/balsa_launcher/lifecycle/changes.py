@@ -18,7 +18,7 @@ from balsa_launcher.settings.kinds import ON, Setting
 _OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
 _OF_THE_STORE = (
     *("store_only", "stores", "store", "flags", "auto_compaction_retention"),
-    *("port", "plain_http", "tls_san"),
+    *("port", "plain_http", "tls_san", "failover"),
 )
 
 
