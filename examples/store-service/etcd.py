@@ -1,4 +1,7 @@
-"""A minimal client of etcd's JSON gateway. It repeats nothing, and every failure raises OSError."""
+"""A minimal client of etcd's JSON gateway. It repeats nothing, and every failure raises OSError.
+
+After a failure, the next request goes to the next member.
+"""
 
 import base64
 import http.client
@@ -6,19 +9,25 @@ import json
 import os
 import urllib.request
 
-ENDPOINT = os.environ.get("ETCDCTL_ENDPOINTS", "http://127.0.0.1:2379").split(",")[0]
+ENDPOINTS = os.environ.get("ETCDCTL_ENDPOINTS", "http://127.0.0.1:2379").split(",")
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+_current = 0
 
 
 def stream(path, body, timeout_s=None):
     """Send a request, and yield each message of the answer."""
+    global _current
+    used = _current
     try:
-        with _opener.open(f"{ENDPOINT}/v3/{path}", json.dumps(body).encode(), timeout_s) as response:
+        with _opener.open(f"{ENDPOINTS[used]}/v3/{path}", json.dumps(body).encode(), timeout_s) as response:
             for line in response:
                 message = json.loads(line)
+                if "error" in message:
+                    raise OSError(message["error"])
                 yield message.get("result", message)
-    except (http.client.HTTPException, ValueError) as error:
-        raise OSError(f"the answer was cut off: {error}") from error
+    except (OSError, http.client.HTTPException, ValueError) as error:
+        _current = (used + 1) % len(ENDPOINTS)
+        raise OSError(f"{ENDPOINTS[used]}: {error}") from error
 
 
 def call(path, body):
@@ -70,8 +79,15 @@ def put(values, unchanged=None, lease=0):
     return int(answer["header"]["revision"]) if answer.get("succeeded") else 0
 
 
-def watch(prefix, start_revision=0):
-    return stream("watch", {"create_request": {**below(prefix), "start_revision": start_revision}})
+def delete(key, revision):
+    """Delete a key if it still has this revision."""
+    compare = {"key": encode(key), "target": "MOD", "result": "EQUAL", "mod_revision": revision}
+    call("kv/txn", {"compare": [compare], "success": [{"request_delete_range": {"key": encode(key)}}]})
+
+
+def watch(prefix, start_revision=0, timeout_s=None):
+    request = {"create_request": {**below(prefix), "start_revision": start_revision}}
+    return stream("watch", request, timeout_s)
 
 
 def grant(ttl_s):

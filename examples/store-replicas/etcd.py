@@ -1,0 +1,1 @@
+../store-service/etcd.py
