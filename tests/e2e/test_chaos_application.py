@@ -1,4 +1,4 @@
-"""`balsa chaos --app` finds the five bugs of the example, and none in its corrected twin."""
+"""`balsa chaos --app` finds the bugs of the examples, and none in their corrected twins."""
 
 import json
 import os
@@ -14,6 +14,10 @@ from tests.support.layout import ROOT
 
 EXAMPLE = ROOT / "examples/store-service"
 EXERCISE = ("--", sys.executable, str(EXAMPLE / "exercise.py"))
+REPLICAS = ROOT / "examples/store-replicas"
+SEVERAL = ("--stores=3", "--replicas=3")
+SEVERAL_EXERCISE = ("--", sys.executable, str(REPLICAS / "exercise.py"))
+QUICK_FAULTS = ("lose-reply", "stale-read", "delay-watch", "compact-watch connection=reset", "expire-lease")
 SEEDS = os.environ.get("BALSA_SEEDS", "1").split(",")
 INCREMENT = """
 import etcd
@@ -24,6 +28,28 @@ while True:
         break
     except OSError:
         pass
+"""
+USERS = """
+import etcd
+etcd.call("auth/user/add", {"name": "root", "password": "pw"})
+etcd.call("auth/user/grant", {"user": "root", "role": "root"})
+etcd.call("auth/enable", {})
+"""
+LOGIN = """
+import etcd, pathlib, time
+token = etcd.call("auth/authenticate", {"name": "root", "password": "pw"})["token"]
+etcd._opener.addheaders = [("Authorization", token)]
+lease = etcd.grant(3)
+etcd.put({"/here": ""}, lease=lease)
+pathlib.Path("ready").touch()
+while True:
+    try:
+        if not etcd.renew(lease):
+            lease = etcd.grant(3)
+        etcd.put({"/here": ""}, lease=lease)
+    except OSError:
+        pass
+    time.sleep(0.5)
 """
 POLLING = """
 import etcd, sys, time
@@ -36,7 +62,7 @@ for _ in range(40):
 sys.exit(1)
 """
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.fixture
@@ -67,7 +93,10 @@ def with_result(report, result):
 @pytest.mark.core
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_five_bugs_are_found_and_explained(chaos, seed, tmp_path):
-    status, report = chaos("--app", service("service.py"), "--seed", seed, "--junit=junit.xml", *EXERCISE)
+    flags = [f"--fault={fault}" for fault in QUICK_FAULTS]
+    status, report = chaos(
+        "--app", service("service.py"), "--seed", seed, "--junit=junit.xml", *flags, *EXERCISE
+    )
     bugs = with_result(report, "failed")
     assert set(bugs) == {
         "lose-reply /shop/orders",
@@ -75,13 +104,17 @@ def test_the_five_bugs_are_found_and_explained(chaos, seed, tmp_path):
         "delay-watch /settings/",
         "compact-watch /settings/",
         "expire-lease /shop/leader",
+        "lose-reply /shop/leader at the start",
     }, report["verdicts"]
     assert status == 1
     for bug in bugs.values():
         assert "(pid " in bug["seen"][0]
         assert bug["seen"][-1].startswith("fix: ")
-    assert f"chaos --app {shlex.quote(service('service.py'))} --port 0 --seed {seed} -- " in report["replay"]
-    assert len(ElementTree.parse(tmp_path / "junit.xml").findall(".//failure")) == 5
+    assert (
+        f"chaos --app {shlex.quote(service('service.py'))} --port 0 --seed {seed} --fault "
+        in report["replay"]
+    )
+    assert len(ElementTree.parse(tmp_path / "junit.xml").findall(".//failure")) == len(bugs)
     assert "the reply was lost" in (tmp_path / "report.html").read_text()
 
 
@@ -95,8 +128,59 @@ def test_the_corrected_service_passes(chaos, seed):
         "compact-watch",
         "expire-lease",
         "client-cut",
+        "client-drop",
     }
+    assert report["verdicts"][-1]["label"] == "client-cut for=120s"
     assert status == 0
+
+
+def worker(file):
+    return shlex.join([sys.executable, str(REPLICAS / file)])
+
+
+def test_the_three_bugs_of_the_replicas_are_found(chaos):
+    flags = ["--fault=partition", "--fault=instance-add", "--fault=instance-pause", "--recover=20s"]
+    status, report = chaos("--app", worker("worker.py"), *SEVERAL, *flags, *SEVERAL_EXERCISE)
+    bugs = {label: bug["text"] for label, bug in with_result(report, "failed").items()}
+    assert "went silent at store-" in bugs["partition store"]
+    assert "had two owners" in bugs["instance-add"]
+    assert "was still applied" in bugs["instance-pause"]
+    assert status == 1
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_corrected_replicas_survive_the_faults_of_members_and_instances(chaos, seed):
+    kinds = [
+        "kill",
+        "pause",
+        "partition",
+        "instance-kill",
+        "instance-terminate",
+        "instance-pause",
+        "instance-add",
+    ]
+    flags = [*SEVERAL, "--seed", seed, "--require-proof", *(f"--fault={kind}" for kind in kinds)]
+    status, report = chaos("--app", worker("fixed.py"), *flags, *SEVERAL_EXERCISE)
+    assert {verdict["fault"] for verdict in with_result(report, "held").values()} == set(kinds)
+    assert status == 0, report["verdicts"]
+
+
+def test_a_program_with_one_endpoint_only_has_to_recover_from_a_partition(chaos):
+    status, report = chaos("--app", service("fixed.py"), "--fault=partition for=3s", *EXERCISE)
+    assert list(with_result(report, "held")) == ["partition store for=3s"]
+    assert status == 0
+
+
+def test_a_program_that_keeps_its_invalid_token_is_found(chaos, tmp_path):
+    (tmp_path / "login.py").write_text(LOGIN)
+    (tmp_path / "users.py").write_text(USERS)
+    python = f"PYTHONPATH={shlex.quote(str(EXAMPLE))} {shlex.quote(sys.executable)}"
+    program = f"{python} login.py"
+    before = f"{python} users.py"
+    flags = ["--before", before, "--ready", "test -e ready", "--fault=expire-token", "--tolerate=2s"]
+    status, report = chaos("--app", program, *flags)
+    assert set(with_result(report, "failed")) == {"expire-token", "expire-token connection=open"}, report
+    assert status == 1
 
 
 def test_a_program_that_exits_is_its_own_exercise(chaos):
@@ -116,7 +200,7 @@ def test_a_program_that_waits_for_a_lagging_member_has_no_bug(chaos):
 
 def test_a_compaction_waits_for_a_change_that_comes_late_in_the_command(chaos):
     slow = ("--", "sh", "-c", f"sleep 2; {shlex.join(EXERCISE[1:])}")
-    _, report = chaos("--app", service("service.py"), "--fault=compact-watch", *slow)
+    _, report = chaos("--app", service("service.py"), "--fault=compact-watch connection=reset", *slow)
     assert "so it missed the change" in with_result(report, "failed")["compact-watch /settings/"]["text"]
 
 
@@ -135,7 +219,7 @@ def test_what_cannot_be_tested_is_not_called_right(chaos, words, reason):
     assert status == 3
 
 
-@pytest.mark.parametrize("flag", ["--fault=kill", "--minutes=1", "--observe", "--command=./missing"])
+@pytest.mark.parametrize("flag", ["--fault=pod-kill", "--minutes=1", "--observe", "--command=./missing"])
 def test_the_flags_of_other_runs_are_refused(chaos, flag):
     status, message = chaos("--app", "true", flag)
     assert "--app" in message

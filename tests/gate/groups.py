@@ -68,7 +68,7 @@ GROUPS = (
         "applications",
         E2E,
         _e2e("chaos_application client_faults"),
-        "tools/chaos/ cluster/faults/ store/traffic/ examples/store-service/",
+        "tools/chaos/ cluster/faults/ store/traffic/ examples/store-service/ examples/store-replicas/",
     ),
     Group(
         "lifecycle",

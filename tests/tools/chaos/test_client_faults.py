@@ -48,7 +48,7 @@ def test_a_client_can_be_named(client, selectors):
         ("lose-reply 1,jobsvc", "names no client of the store"),
         ("lose-reply all key=", "key must be a prefix of printable text"),
         ("lose-reply all 'key=a\tb'", "key must be a prefix of printable text"),
-        ("client-cut all key=a", "client-cut has no option 'key'"),
+        ("client-delay all key=a", "client-delay has no option 'key'"),
         ("client-delay all direction=up", "direction must be one of"),
     ],
 )

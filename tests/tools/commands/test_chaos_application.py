@@ -1,6 +1,5 @@
 """`balsa chaos --app` gives the program a temporary store, and removes that store however the run ends."""
 
-import os
 import socket
 import tempfile
 from contextlib import nullcontext
@@ -9,6 +8,7 @@ import pytest
 
 from balsa_launcher.errors import ClusterError
 from balsa_tools.chaos.application import run
+from balsa_tools.chaos.application.options import Application, Choice
 from balsa_tools.chaos.results.verdicts import FAILED, Verdict
 from balsa_tools.commands import chaos_port
 from tests.cluster.simulated.cluster import names_in
@@ -27,7 +27,14 @@ def temporary(sim, monkeypatch):
     [
         ("--app true --minutes 1", "--app chooses its own faults and checks, so it takes no minutes"),
         ("--app true --dry-run", "so it takes no dry-run"),
-        ("--app true --fault kill", "a fault of --app must be one of lose-reply, "),
+        ("--app true --fault pod-kill", "a fault of --app must be one of lose-reply, "),
+        ("--app true --fault 'client-cut delay=1s'", "client-cut has no option 'delay'"),
+        ("--app true --fault 'kill node-1'", "the target of kill must be one of store, store-1, "),
+        ("--app true --fault instance-kill", "needs several instances of the program"),
+        ("--app true --replicas 0", "replicas must be a whole number from 1 to 9"),
+        ("--app true --stores 2", "stores must be one of 1, 3, 5"),
+        ("--app true --before ''", "--before needs the command line of a program"),
+        ("--app true --ready 'http://127.0.0.1:80$BALSA_REPLICA/ colour=red'", "has no option 'colour'"),
         ("--app true -- ./missing", "the command ./missing that follows --app is not found"),
         ("--app true --port 70000", "port must be"),
         ("--port 0", "--port needs --app"),
@@ -44,8 +51,8 @@ def test_a_wrong_command_line_starts_nothing(sim, temporary, flags, message):
 @pytest.mark.costly
 @pytest.mark.parametrize(("is_interrupted", "status"), [(False, 1), (True, 130)])
 def test_the_program_is_led_to_a_temporary_store(sim, temporary, monkeypatch, is_interrupted, status):
-    async def test_program(cluster, application, outcome, say):
-        given.update(os.environ, spec=cluster.spec, application=application)
+    async def test_program(cluster, application, variables, outcome, say):
+        given.update(variables, spec=cluster.spec, application=application)
         if is_interrupted:
             raise KeyboardInterrupt
         outcome.add_trial(Verdict(FAILED, "it wrote twice"), outcome.began, outcome.began)
@@ -55,9 +62,10 @@ def test_the_program_is_led_to_a_temporary_store(sim, temporary, monkeypatch, is
     monkeypatch.setattr(chaos_port, "reserved", lambda _: nullcontext())
     monkeypatch.setenv("ETCD_ENDPOINTS", "http://127.0.0.1:1")
     output = sim.balsa("chaos --app ./service --seed 7 --fault lose-reply --tolerate 3s -- true")
-    assert given["ETCDCTL_ENDPOINTS"] == given["ETCD_ENDPOINTS"] == "http://127.0.0.1:2379"
+    assert "127.0.0.1:2379" in given["ETCD_ENDPOINTS"]
     assert given["spec"].is_store_only
-    assert given["application"] == run.Application("./service", "true", ["lose-reply"], 60, 3)
+    assert given["spec"].flag_value("store", "--failover", "quick") == "etcd"
+    assert given["application"] == Application("./service", "true", [Choice("lose-reply")], 60, 3)
     assert "The seed is 7. The temporary store is at http://127.0.0.1:2379.\n" in output
     assert output.endswith(f"exit {status}\n")
     assert (sim.directory / "report.html").exists()

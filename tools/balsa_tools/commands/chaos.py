@@ -55,6 +55,7 @@ store is all, a PID, a program's name, user/NAME, pod/NAME, or a selector:
 
 examples:
   balsa chaos --app ./service -- ./smoke-test.sh
+  balsa chaos --app './service --port 808$BALSA_REPLICA' --replicas 3 --stores 3 -- ./smoke-test.sh
   balsa chaos deployment/shop
   balsa chaos namespace/shop -- ./smoke-test.sh
   balsa chaos --minutes 5 --check http://127.0.0.1:30080/health

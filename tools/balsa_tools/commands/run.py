@@ -15,10 +15,13 @@ import sys
 import tempfile
 import time
 from argparse import REMAINDER, ArgumentParser, Namespace
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager
 from pathlib import Path
+from typing import Any
 
 from balsa_launcher import stop
+from balsa_launcher.cluster_file.description import Description
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from balsa_launcher.lifecycle.changes import ChangeRequest
@@ -29,6 +32,8 @@ from balsa_tools.commands import env, export, selection, start
 from balsa_tools.commands import up as up_command
 from balsa_tools.commands.hints import say
 from balsa_tools.past.command_runner import OF_ANOTHER_CLUSTER
+
+type _Started = tuple[Home, Mapping[str, str]]
 
 EXAMPLE = "balsa run -- go test ./..."
 NOT_FOUND = 127  # a shell's exit status for an unknown command
@@ -65,21 +70,39 @@ def run(args: Namespace) -> int:
     return status
 
 
-@contextlib.contextmanager
-def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tuple[Home, Mapping[str, str]]]:
+def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> AbstractContextManager[_Started]:
     """Start a temporary cluster, yield its state directory with the environment variables that point a
     command at it, and delete it afterwards. `usual` has defaults for the settings that the user does not
     give."""
     described = start.description(args)
     request = ChangeRequest(start.merged({**usual, **described.chosen}, up_command.chosen(args)))
+
+    def start_in(home: Home) -> None:
+        with_saved = start.with_saved(request, home, args.saved, args.skip_hash_check)
+        owner.choose(home, os.getpid())
+        start.start(home, with_saved, described, exec_=args.exec, wait_s=args.wait)
+
+    return _temporary(start_in)
+
+
+def temporary_store(chosen: Mapping[str, Any]) -> AbstractContextManager[_Started]:
+    """Do what `temporary_cluster` does, with the values of these settings by their keys."""
+
+    def start_in(home: Home) -> None:
+        owner.choose(home, os.getpid())
+        start.start(home, ChangeRequest(dict(chosen)), Description(), exec_=False)
+
+    return _temporary(start_in)
+
+
+@contextlib.contextmanager
+def _temporary(start_in: Callable[[Home], None]) -> Iterator[_Started]:
     home = _fresh_home()
     os.environ[HOME_VARIABLE] = str(home.root)
     try:
         began = time.monotonic()
         with contextlib.redirect_stdout(sys.stderr):
-            request = start.with_saved(request, home, args.saved, args.skip_hash_check)
-            owner.choose(home, os.getpid())
-            start.start(home, request, described, exec_=args.exec, wait_s=args.wait)
+            start_in(home)
             say(f"the cluster is ready after {time.monotonic() - began:.1f} s")
         spec = spec_file.load(home)
         assert spec is not None  # a cluster that has started has a specification

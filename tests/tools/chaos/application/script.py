@@ -20,14 +20,19 @@ class Script:
     history: History = field(default_factory=History)
     requests: list = field(default_factory=list)
     now_s: float = 100.0
+    client: Client = CLIENT
 
     def note(self, method, *operations, revision=None, **more):
         self.now_s += 0.002
         revision = self.history.revision if revision is None else revision
         self.requests.append(
-            Request(self.now_s, 0.001, "store-1", CLIENT, method, operations, revision, **more)
+            Request(self.now_s, 0.001, "store-1", self.client, method, operations, revision, **more)
         )
         return self.requests[-1]
+
+    def as_instance(self, number):
+        self.client = Client("127.0.0.1:1", program="service", pid=number, session=number)
+        return self
 
     def change(self, key, value, lease=0):
         """Change a key as another client, or delete it with None."""

@@ -1,12 +1,15 @@
-"""The user's program begins when it is told to, and nothing of it remains."""
+"""The user's program can be started again and again, and nothing of it remains."""
 
 import os
+import signal
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from balsa_base.program import process_table
 from balsa_tools.chaos.application.program import Program
 from tests.support.waiting import until
 
@@ -20,21 +23,45 @@ def is_gone(pid):
         return True
 
 
-def test_it_waits_for_its_release_and_keeps_its_last_lines(tmp_path):
-    program = Program("seq 9; echo $WORD; exit 3", {**os.environ, "WORD": "it's"}, tmp_path / "log")
-    assert (program.status, program.last_lines()) == (None, [])
-    program.release()
-    until(lambda: program.status is not None)
-    program.kill()
-    assert (program.status, program.last_lines()) == (3, ["6", "7", "8", "9", "it's"])
+def started(command, **variables):
+    program = Program(command, {**os.environ, **variables})
+    program.start()
+    return closing(program)
 
 
+def test_it_can_start_again_in_the_same_session():
+    with started("echo $WORD $(cut -d' ' -f6 /proc/$$/stat); printf end; exit 3", WORD="it's") as program:
+        until(lambda: program.status is not None)
+        assert [line.text for line in program.output()] == [f"it's {program.session}", "end"]
+        program.kill()
+        program.start()
+        until(lambda: program.status == 3)
+        assert [line.text for line in program.output()] == [f"it's {program.session}", "end"] * 2
+
+
+def test_its_output_is_bounded():
+    with started("seq 1000000; head -c 5000 /dev/zero | tr '\\0' x") as program:
+        until(lambda: program.status is not None)
+        texts = [line.text for line in program.output()]
+    assert len(texts) == 2000
+    assert texts[-2:] == ["1000000", "(this line is too long to show)"]
+
+
+def test_the_lines_of_a_private_key_are_not_kept():
+    with started(
+        "echo '-----BEGIN PRIVATE KEY-----\\nMIIEvQ\\nAB==\\n-----END PRIVATE KEY-----\\nready'"
+    ) as program:
+        until(lambda: program.status is not None)
+        assert [line.text[:10] for line in program.output()] == ["-----BEGIN", "-----END P", "ready"]
+
+
+IN_ANOTHER_SESSION = '(setsid sh -c "echo \\$\\$ > child; exec sleep 600" &); sleep 600'
 IN_ANOTHER_GROUP = 'timeout 600 sh -c "echo \\$\\$ > child; exec sleep 600"; true'
 PROGRAM = """
 import os, pathlib, sys
 from balsa_tools.chaos.application.program import Program
-program = Program(sys.argv[1], os.environ, pathlib.Path("log"))
-program.release()
+program = Program(sys.argv[1], os.environ)
+program.start()
 input()
 """
 COMMAND = """
@@ -55,16 +82,26 @@ def child_in(directory):
     return int((directory / "child").read_text())
 
 
-def test_its_other_process_groups_are_killed_too(tmp_path):
-    program = Program(f"cd {tmp_path}; {IN_ANOTHER_GROUP}", os.environ, tmp_path / "log")
-    program.release()
-    child = child_in(tmp_path)
-    program.kill()
-    until(lambda: is_gone(child))
+@pytest.mark.parametrize("command", [IN_ANOTHER_GROUP, IN_ANOTHER_SESSION, "sleep 600 & echo $! > child"])
+def test_every_process_that_it_has_started_is_paused_and_killed(tmp_path, command):
+    with started(f"cd {tmp_path}; {command}") as program:
+        child = child_in(tmp_path)
+        program.signal(signal.SIGSTOP)
+        until(lambda: process_table.state(child) == "T")
+        assert process_table.state(program.session) != "T"
+        program.kill()
+        assert is_gone(child)
 
 
-@pytest.mark.parametrize("script", [PROGRAM, COMMAND], ids=["program", "command"])
-@pytest.mark.parametrize("command", ["sleep 600 & echo $! > child; wait", IN_ANOTHER_GROUP])
+@pytest.mark.parametrize(
+    ("script", "command"),
+    [
+        (PROGRAM, IN_ANOTHER_SESSION),
+        (COMMAND, "sleep 600 & echo $! > child; wait"),
+        (COMMAND, IN_ANOTHER_GROUP),
+    ],
+    ids=["program", "command", "command with groups"],
+)
 def test_it_ends_with_its_children_when_the_test_is_killed(tmp_path, script, command):
     with subprocess.Popen(
         [sys.executable, "-c", script, command], cwd=tmp_path, stdin=subprocess.PIPE

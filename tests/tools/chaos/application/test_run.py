@@ -1,16 +1,20 @@
 """`balsa chaos --app` finds the bugs that its guide lists, and passes the same programs once they are fixed."""
 
-import asyncio
-from contextlib import suppress
+import re
 
 import pytest
 
-from balsa_store.client import Compacted, StoreError
-from balsa_store.client.types import Compare, Op
+from balsa_store.client import record_reader
+from balsa_tools.chaos.application import trace
 from tests.store.members import running_cluster
+from tests.tools.chaos.application import programs as p
 from tests.tools.chaos.application.rehearsal import Rehearsal
 
 pytestmark = [pytest.mark.usefixtures("in_process"), pytest.mark.costly]
+
+RESET = "compact-watch connection=reset"
+OPEN = "compact-watch connection=open"
+BLIP = "client-cut for=1s"
 
 
 @pytest.fixture
@@ -19,263 +23,177 @@ async def chaos(tls, tmp_path, monkeypatch):
         yield Rehearsal(cluster, tmp_path, monkeypatch)
 
 
-class Service:
-    def __init__(self, store):
-        self.store = store
-
-    async def main(self):
-        await self.store.range(b"/ready")
-        await asyncio.Event().wait()
-
-    async def number(self, key, **options):
-        return sum(int(record.value) for record in (await self.store.range(key, **options)).kvs)
-
-
-class RetriesAnIncrement(Service):
-    key = b"/orders"
-
-    async def command(self):
-        for _ in range(2):
-            with suppress(StoreError):
-                await self.store.put(self.key, b"%d" % (await self.number(self.key) + 1))
-                break
-        return ""
-
-
-class RetriesWithABinaryKey(RetriesAnIncrement):
-    key = b"/orders\xff\x01"
-
-
-class RetriesAndExits(Service):
-    key = b"/orders"
-
-    async def main(self):
-        await RetriesAnIncrement.command(self)
-        return 0
-
-
-class RepeatsTheSameValue(Service):
-    async def command(self):
-        value = b"%d" % (await self.number(b"/orders") + 1)
-        try:
-            await self.store.put(b"/orders", value)
-        except StoreError:
-            await self.store.put(b"/orders", value)
-        return ""
-
-
-class ReadsItsWriteSerializably(Service):
-    attempts = 1
-
-    async def command(self):
-        revision = (await self.store.put(b"/status", b"ok")).revision
-        for _ in range(self.attempts):
-            if (await self.store.range(b"/status", serializable=True)).revision >= revision:
-                return ""
-            await asyncio.sleep(0.3)
-        return "the status is old"
-
-
-class WaitsForALaggingMember(ReadsItsWriteSerializably):
-    attempts = 5
-
-
-class Cache(Service):
-    keys = (b"/settings/", b"/settings0")
-
-    async def main(self):
-        while True:
-            with suppress(StoreError):
-                await self.follow()
-            await asyncio.sleep(0.1)
-
-    async def follow(self):
-        listing = await self.store.range(*self.keys)
-        await asyncio.sleep(0.001)  # In virtual time, the list would otherwise not come before the watch.
-        async for _ in self.store.watch(*self.keys, start_revision=self.first_revision(listing)):
-            pass
-
-    def first_revision(self, listing):
-        return listing.revision + 1
-
-    async def command(self):
-        for key in (b"/settings/colour", b"/settings/size"):
-            await self.store.put(key, b"1")
-        return ""
-
-
-class CacheOfAllKeys(Cache):
-    keys = (b"\0", b"\0")
-
-
-class WatchesWithoutARevision(Cache):
-    def first_revision(self, listing):
-        return 0
-
-
-class IgnoresACompaction(Cache):
-    async def main(self):
-        with suppress(Compacted):
-            await self.follow()
-        await asyncio.Event().wait()
-
-
-class RegistersOnce(Service):
-    async def main(self):
-        await self.register()
-        await asyncio.Event().wait()
-
-    async def register(self):
-        """Return when the lease has expired."""
-        lease = (await self.store.lease_grant(2)).id
-        await self.store.put(b"/services/web", b"here", lease)
-        with suppress(StoreError):
-            while True:
-                await self.store.lease_keep_alive(lease)
-                await asyncio.sleep(0.5)
-
-
-class RegistersAgain(RegistersOnce):
-    async def main(self):
-        while True:
-            await self.register()
-
-
-class WritesAResultWithoutAFence(Service):
-    async def command(self):
-        lease = (await self.store.lease_grant(2)).id
-        claimed = await self.store.put(b"/claim", b"mine", lease)
-        await self.store.txn(self.fence(claimed.revision), [Op.put(b"/result", b"done")])
-        await self.store.delete_range(b"/claim")
-        return ""
-
-    def fence(self, revision):
-        return []
-
-
-class FencesItsResult(WritesAResultWithoutAFence):
-    def fence(self, revision):
-        return [Compare.create_revision(b"/claim", "=", revision)]
-
-
-class HasTwoBinaryClaims(Service):
-    """The keys share their printable prefix, so the fault at the second claim strikes the first one."""
-
-    async def command(self):
-        for claim, result in ((b"/claim\x01", b"/first"), (b"/claim\x02", b"/second")):
-            lease = (await self.store.lease_grant(2)).id
-            revision = (await self.store.put(claim, b"mine", lease)).revision
-            fence = [Compare.create_revision(claim, "=", revision)] if result == b"/first" else []
-            await self.store.txn(fence, [Op.put(result, b"done")])
-            await self.store.delete_range(claim)
-        return ""
-
-
-class NeverConnectsAgain(Cache):
-    is_broken = False
-
-    async def main(self):
-        await self.store.range(b"/ready")
-        while not self.store.troubled.is_set():
-            await asyncio.sleep(0.1)
-            with suppress(StoreError):
-                await self.store.range(b"/ready")
-        self.is_broken = True
-        await asyncio.Event().wait()
-
-    async def command(self):
-        return "no connection" if self.is_broken else await super().command()
-
-
 def by_name(value):
     return getattr(value, "__name__", None)
 
 
+def by_label(outcome):
+    return {verdict.label: verdict for verdict in outcome.verdicts}
+
+
+def results(outcome):
+    return {verdict.label: verdict.result for verdict in outcome.verdicts}
+
+
 @pytest.mark.parametrize(
-    ("program", "fault", "evidence"),
+    ("program", "fault", "label", "evidence"),
     [
-        (RetriesAnIncrement, "lose-reply /orders", "once more than in any run without the fault"),
-        (RetriesWithABinaryKey, r"lose-reply /orders\xff\x01", "once more than in any run"),
-        (RetriesAndExits, "lose-reply /orders", "once more than in any run"),
-        (ReadsItsWriteSerializably, "stale-read", "the command failed (the status is old)"),
-        (WatchesWithoutARevision, "delay-watch /settings/", "so it missed the change of /settings/colour"),
-        (IgnoresACompaction, "compact-watch /settings/", "it neither listed nor watched again"),
-        (RegistersOnce, "expire-lease /services/web", "it kept running without putting the key again"),
-        (WritesAResultWithoutAFence, "expire-lease /claim", "it still wrote /result"),
-        (NeverConnectsAgain, "client-cut", "(no connection), and passed after a restart"),
+        (
+            p.RetriesAnIncrement,
+            "lose-reply",
+            "lose-reply /orders",
+            "once more than in any run without the fault",
+        ),
+        (p.RetriesWithABinaryKey, "lose-reply", r"lose-reply /orders\xff\x01", "once more than in any run"),
+        (p.RetriesAndExits, "lose-reply", "lose-reply /orders", "once more than in any run"),
+        (p.ReadsItsWriteSerializably, "stale-read", "stale-read", "the command failed (the status is old)"),
+        (p.SkipsWhatAnOldListLacks, "stale-read", "stale-read at the start", "never learned of the change"),
+        (
+            p.WatchesWithoutARevision,
+            "delay-watch",
+            "delay-watch /settings/",
+            "missed the change of /settings/colour",
+        ),
+        (p.IgnoresACompaction, RESET, "compact-watch /settings/", "it neither listed nor watched again"),
+        (
+            p.IgnoresACompaction,
+            OPEN,
+            "compact-watch /settings/ connection=open",
+            "neither listed nor watched",
+        ),
+        (p.RegistersOnce, "expire-lease", "expire-lease /services/web", "without putting the key again"),
+        (
+            p.LeadsWithoutAFence,
+            "expire-lease",
+            "expire-lease /leader",
+            "its write of /data was still applied",
+        ),
+        (p.WritesAResultWithoutAFence, "expire-lease", "expire-lease /claim", "it still wrote /result"),
+        (p.NeverConnectsAgain, BLIP, "client-cut", "(no connection), and passed after a restart"),
+        (p.StopsRenewingAfterAnError, BLIP, "client-cut", "/services/web"),
+        (p.GivesUpAfterFiveRetries, "client-cut for=40s", "client-cut for=40s", "so it missed the change"),
+        (
+            p.HidesAnErrorAtItsStart,
+            "client-cut",
+            "client-cut at the start",
+            "without its watch on /settings/",
+        ),
     ],
     ids=by_name,
 )
-async def test_a_bug_is_shown_with_its_requests_and_a_fix(chaos, program, fault, evidence):
-    outcome = await chaos.test(program, fault.split()[0])
-    (verdict,) = outcome.verdicts
-    assert (verdict.label, verdict.result) == (fault, "failed"), verdict.text
+async def test_a_bug_is_shown_with_a_fix(chaos, program, fault, label, evidence):
+    outcome = await chaos.test(program, fault)
+    verdict = by_label(outcome)[label]
+    assert verdict.result == "failed", chaos.output
     assert evidence in verdict.text
-    assert "service (pid " in verdict.seen[0]
-    assert verdict.seen[-1].startswith("fix: ")
-    assert chaos.output[-1].startswith(f"  ✗ {fault}: ")
+    (printed,) = (text for text in chaos.output if text.startswith(f"  ✗ {label}: "))
+    assert printed.splitlines()[-1].lstrip().startswith("fix: ")
     assert outcome.status == 1
 
 
 @pytest.mark.parametrize(
-    ("program", "faults"),
+    ("program", "faults", "labels"),
     [
-        (RepeatsTheSameValue, ["lose-reply /orders"]),
-        (Cache, ["client-cut", "compact-watch /settings/", "delay-watch /settings/"]),
-        (CacheOfAllKeys, [r"compact-watch \x00"]),
-        (RegistersAgain, ["expire-lease /services/web"]),
-        (FencesItsResult, ["expire-lease /claim"]),
+        (p.RepeatsTheSameValue, ["lose-reply"], ["lose-reply /orders"]),
+        (p.ReportsAnUnknownOutcome, ["lose-reply"], ["lose-reply /orders"]),
+        (
+            p.Cache,
+            [BLIP, RESET, "delay-watch"],
+            ["client-cut", "compact-watch /settings/", "delay-watch /settings/"],
+        ),
+        (p.CacheOfAllKeys, [OPEN], [r"compact-watch \x00 connection=open"]),
+        (
+            p.OnlyWatchesSeededKeys,
+            [RESET, "client-drop for=3s"],
+            ["compact-watch /settings/", "client-drop for=3s"],
+        ),
+        (p.GivesUpAfterFiveRetries, [BLIP], ["client-cut"]),
+        (p.StartsFromAnOldList, ["stale-read"], ["stale-read at the start"]),
+        (p.StartsSlowly, [BLIP], ["client-cut"]),
+        (p.IsSealedAtItsStart, [BLIP], ["client-cut"]),
+        (p.RegistersAgain, ["expire-lease"], ["expire-lease /services/web"]),
+        (p.Leads, ["expire-lease"], ["expire-lease /leader"]),
+        (p.FencesItsResult, ["expire-lease"], ["expire-lease /claim"]),
     ],
     ids=by_name,
 )
-async def test_a_correct_program_passes(chaos, program, faults):
-    outcome = await chaos.test(program, *(fault.split()[0] for fault in faults))
-    results = {verdict.label: verdict.result for verdict in outcome.verdicts}
-    assert results == dict.fromkeys(faults, "held"), chaos.output
+async def test_a_correct_program_passes(chaos, program, faults, labels):
+    outcome = await chaos.test(program, *faults, recover="8s")
+    assert results(outcome) == dict.fromkeys(labels, "held"), chaos.output
     assert outcome.status == 0
 
 
+async def test_a_program_that_exits_is_started_again_before_it_is_judged(chaos):
+    outcome = await chaos.test(p.ExitsAfterAnErrorAtItsStart, "client-cut")
+    assert "it exited, and worked after a new start" in by_label(outcome)["client-cut at the start"].text
+    assert set(results(outcome).values()) == {"held"}, chaos.output
+    assert outcome.verdicts[-1].label == "client-cut for=120s"
+
+
+async def test_the_longest_outage_is_listed_as_not_tested_after_a_bug(chaos):
+    outcome = await chaos.test(p.HidesAnErrorAtItsStart, "client-cut")
+    assert "client-cut for=120s" not in by_label(outcome)
+    assert "--fault 'client-cut for=120s'" in [omission.flag for omission in outcome.not_tested]
+
+
+async def test_a_watch_that_cannot_be_probed_proves_nothing(chaos):
+    outcome = await chaos.test(p.OnlyWatches, BLIP)
+    (verdict,) = outcome.verdicts
+    assert verdict.result == "unproven"
+    assert "could not be probed" in verdict.text
+
+
+async def test_a_probe_never_puts_a_key_that_the_program_writes(chaos):
+    await chaos.test(p.Cache, BLIP, RESET)
+    async with chaos.cluster.client() as store:
+        reading = await record_reader.read(store, record_reader.Cursor())
+    assert {write.request.client.session != 0 for write in trace.writes(reading.requests)} == {True}
+
+
 async def test_a_program_that_waits_for_a_lagging_member_is_not_blamed(chaos):
-    outcome = await chaos.test(WaitsForALaggingMember, "stale-read")
+    outcome = await chaos.test(p.WaitsForALaggingMember, "stale-read")
     (verdict,) = outcome.verdicts
     assert verdict.result == "unproven"
     assert "it passed when the member caught up after 0.5 s" in verdict.text
 
 
 async def test_a_claim_is_not_judged_by_the_expiry_of_another_claim(chaos):
-    outcome = await chaos.test(HasTwoBinaryClaims, "expire-lease")
-    results = {verdict.label: verdict.result for verdict in outcome.verdicts}
-    assert results == {r"expire-lease /claim\x01": "held", r"expire-lease /claim\x02": "unproven"}
+    outcome = await chaos.test(p.HasTwoBinaryClaims, "expire-lease")
+    assert results(outcome) == {r"expire-lease /claim\x01": "held", r"expire-lease /claim\x02": "unproven"}
 
 
-class Exits(Service):
-    output = ("no configuration",)
-
-    async def main(self):
-        return 7
-
-
-class Silent(Service):
-    async def main(self):
-        await asyncio.Event().wait()
+async def test_the_time_of_a_takeover_is_reported(chaos):
+    outcome = await chaos.test(p.Reports, "instance-kill", "instance-add", "expire-lease", replicas="2")
+    assert set(results(outcome).values()) == {"held"}, chaos.output
+    assert re.search(
+        r"took over /data after [12]\.\d s and /leader after", by_label(outcome)["instance-kill"].text
+    )
 
 
-class FailsItsCommand(Service):
-    async def command(self):
-        return "exit status 1"
+async def test_a_role_that_nobody_takes_over_is_a_bug(chaos):
+    outcome = await chaos.test(p.CampaignsOnlyOnce, "instance-terminate", replicas="2")
+    (verdict,) = outcome.verdicts
+    assert verdict.result == "failed"
+    assert "nobody had taken over" in verdict.text
 
 
 @pytest.mark.parametrize(
-    ("program", "reason"),
+    ("program", "settings", "reason"),
     [
-        (Exits, "exited with status 7, without a fault. The program's last output:\n    no configuration"),
-        (Silent, "The program has sent no request to the temporary store."),
-        (FailsItsCommand, "The command fails without a fault: exit status 1."),
-        (RepeatsTheSameValue, "No fault found anything to strike."),
+        (
+            p.Exits,
+            {},
+            "exited with status 7, without a fault. The program's last output:\n    no configuration",
+        ),
+        (p.Silent, {}, "raise --recover. The program's last output:\n    ImportError"),
+        (p.FailsItsCommand, {}, "The command fails without a fault: exit status 1."),
+        (p.FailsToSeed, {}, "The command of --before fails: exit status 5."),
+        (p.OnlyTheFirstStaysUp, {"replicas": "3"}, "Only 1 of 3 instances stay up without a fault"),
+        (p.RepeatsTheSameValue, {}, "No fault found anything to strike."),
     ],
     ids=by_name,
 )
-async def test_what_cannot_be_tested_is_not_called_right(chaos, program, reason):
-    outcome = await chaos.test(program, "stale-read")
+async def test_what_cannot_be_tested_is_not_called_right(chaos, program, settings, reason):
+    outcome = await chaos.test(program, "stale-read", **settings)
     assert reason in outcome.doubts[0].text
     assert outcome.status == 3

@@ -4,8 +4,6 @@ Nothing here knows the meaning of a key. A key that is written again and again s
 *families* by the shape of their names: /jobs/17 and /jobs/3fa2 both belong to /jobs/*.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Sequence
@@ -42,6 +40,7 @@ class Habits:
         self.run_s = max(run.seconds for run in runs)
         self.requests = [request for window in (*runs, idle) for request in window.requests]
         self._runs = [trace.writes(run.requests) for run in runs]
+        self.idle = idle
         self._idle = trace.writes(idle.requests)
         first = min((request.revision for request in self.requests), default=0)
         self._changed = {change.key for change in history.between(first, history.revision)}
@@ -89,6 +88,16 @@ class Habits:
         """Tell whether the program writes to a family while the command does not run."""
         return self.count(family, self._idle) > 0
 
+    def duties(self) -> set[bytes]:
+        """Return the families that one instance writes by itself, and no other instance does."""
+        writers: dict[bytes, list[int]] = defaultdict(list)
+        for write in self._idle:
+            if not write.lease:
+                writers[self.family(write.key)].append(write.session)
+        return {
+            family for family, sessions in writers.items() if len(sessions) > 1 and len(set(sessions)) == 1
+        }
+
     def has_unmeasured_timer(self) -> bool:
         """Tell whether the program modifies a key by itself, but has done so too rarely to show a rhythm."""
         return any(
@@ -126,3 +135,13 @@ def shape(key: bytes) -> bytes:
     return b"/".join(
         [*(b"*" if _IDENTIFIER.fullmatch(part) else part for part in directories), word[0] + b"*"]
     )
+
+
+def directory(key: bytes) -> bytes:
+    """Return what a key has in common with its successors, whatever their names are."""
+    return shape(key).rpartition(b"/")[0]
+
+
+def generic(key: bytes) -> bytes:
+    """Return a key's shape if its next use probably has another name, and else the key."""
+    return shape(key) if any(chr(byte).isdigit() for byte in key) else key

@@ -1,12 +1,10 @@
 """What a judge concludes from the requests around one fault. Pure."""
 
-from __future__ import annotations
-
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from balsa_store.client.request_record import Request
 from balsa_store.client.request_text import printable
-from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN, Verdict
+from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN, Verdict, worst_first
 
 _MAX_SHOWN_CHARS = 60
 
@@ -21,6 +19,11 @@ def doubt(text: str, check: str, requests: Sequence[Request] = ()) -> Verdict:
 
 def passed(text: str) -> Verdict:
     return Verdict(HELD, text)
+
+
+def worst(judgements: Iterable[Verdict]) -> Verdict:
+    """Return the first bug, or else the first doubt, or else the first judgement."""
+    return worst_first(judgements)[0]
 
 
 def shown(data: bytes | None) -> str:

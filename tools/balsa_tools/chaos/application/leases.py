@@ -6,41 +6,80 @@ second start of the program, while the first one's key still exists, does not ma
 claim are those that happen only while one is held.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
+from operator import attrgetter
+from typing import NamedTuple
 
-from balsa_store.client.request_record import EXPIRED, Request
+from balsa_store.client.request_record import COMPARE_FAILED, EXPIRED, OK, Request
 from balsa_tools.chaos.application import trace
-from balsa_tools.chaos.application.habits import Habits, Window, shape
+from balsa_tools.chaos.application.habits import Habits, Window, directory
 from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.trace import Change, History, Write
 from balsa_tools.chaos.results.verdicts import Verdict
 
+MAX_TTL_S = 120  # A longer lease is not waited for.
 _IN_FLIGHT_S = 1.0  # A write that arrives this soon after the silence may have been sent before the expiry.
 _MARGIN = 1.5  # A write counts as absent after this many times its longest interval.
+_RENEWAL = "LeaseKeepAlive"
+_OF_AN_OWNER = ("LeaseGrant", _RENEWAL)
+_REVISION = attrgetter("revision")
 _LEAST_CLAIMS = 2
 _LEAST_TICKS = 3
 _MOST_WRITES_PER_CLAIM = 4
 _FENCE = "write in a transaction that compares the create revision of {key}, so that the store rejects a late write"
-_FIX_ROLE = (
+FIX_ROLE = (
     f"stop the work when the lease ends, and campaign again. Also {_FENCE.format(key='the leased key')}."
 )
 
 
-def roles(requests: Sequence[Request], history: History, before_s: float) -> list[Write]:
-    """Return the puts of the keys that have existed since `before_s` with a lease that the program renews."""
-    renewed = {request.lease for request in requests if request.method == "LeaseKeepAlive"}
-    held: dict[bytes, Write] = {}
-    for write in trace.writes(requests):
-        is_early = write.lease in renewed and write.request.time_s < before_s
-        if is_early and history.deletion(write.key, write.revision) is None:
-            held.setdefault(write.key, write)
-    return list(held.values())
+class Holding(NamedTuple):
+    """A key that exists with a lease of the program."""
+
+    change: Change
+    request: Request  # the key's put, or else the first request with its lease
+    ttl_s: int
+    renewed_s: float | None  # when the lease was last renewed without a fault
+
+    @property
+    def session(self) -> int:
+        return self.request.client.session
+
+
+def holdings(requests: Sequence[Request], history: History) -> list[Holding]:
+    """Return the keys that these requests' leases have at present, the oldest first."""
+    first: dict[int, Request] = {}
+    ttls_s: dict[int, int] = {}
+    renewed_s: dict[int, float] = {}
+    for request in requests:
+        if request.lease and request.outcome == OK and request.method in _OF_AN_OWNER:
+            first.setdefault(request.lease, request)
+            ttls_s[request.lease] = max(ttls_s.get(request.lease, 0), request.ttl_s)
+            if request.method == _RENEWAL and request.is_answered and not request.fault:
+                renewed_s[request.lease] = request.time_s
+    puts = {(write.key, write.lease): write.request for write in trace.writes(requests) if write.lease}
+    leased = sorted((change for change in history.present.values() if change.lease in first), key=_REVISION)
+    return [
+        Holding(
+            change,
+            puts.get((change.key, change.lease), first[change.lease]),
+            ttls_s[change.lease],
+            renewed_s.get(change.lease),
+        )
+        for change in leased
+    ]
 
 
 def ttl_s(lease: int, requests: Sequence[Request]) -> int:
     return max((request.ttl_s for request in requests if request.lease == lease), default=0)
+
+
+def of_one_writer(habits: Habits) -> set[bytes]:
+    """Return the families of keys without a lease that only one instance has written."""
+    return {
+        family
+        for family, writes in habits.families.items()
+        if not writes[0].lease and len({write.session for write in writes}) == 1
+    }
 
 
 def of_the_role(habits: Habits, without_role: Window) -> set[bytes]:
@@ -56,50 +95,63 @@ def of_the_role(habits: Habits, without_role: Window) -> set[bytes]:
     }
 
 
-def judge_role(
-    role: Write,
-    expiry: Change,
-    healed_s: float,
-    requests: Sequence[Request],
-    habits: Habits,
-    own: Collection[bytes],
-) -> Verdict:
-    """Judge the requests after a role's key has expired. `own` has the families that depend on the role."""
+class Loss(NamedTuple):
+    """An instance has lost a key with its lease, and could reach the store again at `healed_s`."""
+
+    holding: Holding
+    expiry: Change
+    healed_s: float
+    has_successor: bool = False  # Another instance has taken over meanwhile.
+
+
+def judge_role(loss: Loss, requests: Sequence[Request], habits: Habits, own: Collection[bytes]) -> Verdict:
+    """Judge an instance's requests after its key has expired. `own` has the families that depend on the role."""
+    holding, expiry, healed_s, has_successor = loss
+    key = holding.change.key
     later = [write for write in trace.writes(requests) if write.revision > expiry.revision]
-    regained = next((write for write in later if write.lease and shape(write.key) == shape(role.key)), None)
-    unfenced = [
+    regained = next(
+        (write for write in later if write.lease and directory(write.key) == directory(key)), None
+    )
+    applied = [
         write
         for write in later
-        if habits.family(write.key) in own
-        and (regained is None or write.revision < regained.revision)
-        and not write.compared_keys() - {write.key}
+        if habits.family(write.key) in own and (regained is None or write.revision < regained.revision)
     ]
-    late = [write for write in unfenced if write.request.time_s > healed_s + _IN_FLIGHT_S]
-    told = [request for request in requests if request.lease == role.lease and request.outcome == EXPIRED]
-    evidence = [role.request, *told[:1]]
-    text = f"{shown(role.key)} expired with its lease at rev {expiry.revision}"
-    fence = _FENCE.format(key="the leased key")
-    if late:
+    told = [
+        request
+        for request in requests
+        if request.lease == holding.change.lease and request.outcome == EXPIRED
+    ]
+    evidence = [holding.request, *told[:1]]
+    text = f"{shown(key)} expired with its lease at rev {expiry.revision}"
+    # Without a successor, a comparison may have passed only because nobody has changed its key.
+    unfenced = [write for write in applied if has_successor or not write.is_fenced]
+    if late := [write for write in unfenced if write.request.time_s > healed_s + _IN_FLIGHT_S]:
         last = late[-1]
         after_s = last.request.time_s - healed_s
         writing = (
             f"it was still writing {shown(last.key)} {after_s:.1f} s after it could reach the store again"
         )
-        requests = [*evidence, late[0].request, *([last.request] if len(late) > 1 else [])]
-        return bug(f"{text}, and {writing}. It writes that key only as the holder", requests, _FIX_ROLE)
-    if regained is None and not own:
-        fix = "when a lease ends, get a new lease and put the key again, or exit."
-        return bug(f"{text}, and it kept running without putting the key again", evidence, fix)
-    if regained is None:
-        check = "let the command check that the program's work goes on."
-        return doubt(
-            f"{text}; it stopped its writes as the holder, but did not take the key again", check, evidence
-        )
-    if blind := [write for write in unfenced if not write.compared_keys()]:
-        landed = f"a write of {shown(blind[0].key)} that was under way was applied at rev {blind[0].revision}"
-        check = f"if only the holder may write that key, {fence}."
-        return doubt(f"{text}, and {landed}", check, [*evidence, blind[0].request])
-    return passed("it made no unfenced write without its lease, and took a new one")
+        shown_requests = [*evidence, late[0].request, *([last.request] if len(late) > 1 else [])]
+        return bug(f"{text}, and {writing}. It writes that key only as the holder", shown_requests, FIX_ROLE)
+    for write in applied:
+        if has_successor or not write.compared_keys():
+            landed = f"its write of {shown(write.key)} was still applied at rev {write.revision}"
+            fix = f"{_FENCE.format(key='the leased key')}."
+            return bug(
+                f"{text}, and {landed}. It writes that key only as the holder",
+                [*evidence, write.request],
+                fix,
+            )
+    for write in applied:
+        landed = f"its write of {shown(write.key)} passed its comparison at rev {write.revision}"
+        check = "run with --replicas 2, which shows whether that comparison stops a former holder."
+        return doubt(f"{text}, and {landed}", check, [*evidence, write.request])
+    for request in requests:
+        is_rejected = request.outcome == COMPARE_FAILED and request.revision >= expiry.revision
+        if is_rejected and own and request.time_s <= healed_s + _IN_FLIGHT_S:
+            return passed("a comparison rejected the write that it made without its lease")
+    return passed("it made no write of the holder without its lease")
 
 
 def timers_s(habits: Habits, own: Collection[bytes]) -> dict[bytes, float]:
@@ -110,19 +162,19 @@ def timers_s(habits: Habits, own: Collection[bytes]) -> dict[bytes, float]:
     return {family: rhythm_s for family, rhythm_s in rhythms_s.items() if rhythm_s}
 
 
-def judge_second_term(role: Write, idle: Window, habits: Habits, own: Collection[bytes]) -> Verdict | None:
+def judge_second_term(role: Holding, idle: Window, habits: Habits, own: Collection[bytes]) -> Verdict | None:
     """Return a bug if the timer of an expired role still runs beside that of the role's next term."""
-    unfenced = [write for write in trace.writes(idle.requests) if not write.compared_keys() - {write.key}]
+    unfenced = [write for write in trace.writes(idle.requests) if not write.is_fenced]
     for family, rhythm_s in timers_s(habits, own).items():
         writes = [write for write in unfenced if habits.family(write.key) == family]
         usual = idle.seconds / rhythm_s
         if usual >= _LEAST_TICKS and len(writes) > _MARGIN * usual + 1:
             text = (
-                f"{shown(role.key)} expired with its lease, and it took a new one, but it then wrote "
+                f"{shown(role.change.key)} expired with its lease, and it took a new one, but it then wrote "
                 f"{shown(family)} {len(writes)} times in {idle.seconds:.1f} s instead of {usual:.0f} times, so "
                 "the work of the expired lease still runs"
             )
-            return bug(text, [role.request, *(write.request for write in writes[:3])], _FIX_ROLE)
+            return bug(text, [role.request, *(write.request for write in writes[:3])], FIX_ROLE)
     return None
 
 
@@ -152,7 +204,10 @@ def claims(habits: Habits) -> dict[bytes, set[bytes]]:
 def _is_claimed(write: Write, taken: Sequence[Write], history: History) -> bool:
     # The same transaction may give the claim up, so the revision before it counts.
     earlier = (put for put in reversed(taken) if put.revision < write.revision)
-    return any(history.at(put.key, write.revision - 1) for put in earlier)
+    # Another instance may hold the same key by now, with a lease of its own.
+    return any(
+        (held := history.at(put.key, write.revision - 1)) and held.lease == put.lease for put in earlier
+    )
 
 
 def judge_claim(

@@ -4,13 +4,15 @@ Such a read is allowed to be old, so the read alone is no bug. It becomes one wh
 newer value with something that it has computed from the old one, or when the exercising command fails.
 """
 
-from __future__ import annotations
+from collections.abc import Sequence
 
-from balsa_store.client.request_record import COMPARE_FAILED
+from balsa_base.program.client_faults import STALE_READ
+from balsa_store.client.request_record import COMPARE_FAILED, Request
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Habits, Window
 from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.trace import Change, History, Read, Write
+from balsa_tools.chaos.application.watches import View
 from balsa_tools.chaos.results.verdicts import Verdict
 
 _FIX = "read linearizably, which is the default, wherever the program needs its own or the latest write."
@@ -102,3 +104,43 @@ def _always_changes(family: bytes, habits: Habits) -> bool:
     value = habits.history.value
     writes = habits.families[family]
     return all(value(write.key, write.revision) != value(write.key, write.revision - 1) for write in writes)
+
+
+def judge_start(requests: Sequence[Request], view: View, history: History, caught_up: int) -> Verdict:
+    """Judge a start whose serializable reads were old. The member has caught up at the revision `caught_up`."""
+    behind = [
+        (read, changes)
+        for read in trace.reads(trace.struck(requests, STALE_READ))
+        if (changes := view.changes_of(read.operation, history.between(read.revision + 1, caught_up)))
+    ]
+    if not behind:
+        check = "give a command that changes the keys which the program reads at its start."
+        return doubt("none of the keys that it read at its start had changed behind the member", check)
+    for read, changes in behind:
+        if missed := view.missed(changes):
+            text = (
+                f"its serializable read got rev {read.revision}, and it never learned of the change of "
+                f"{shown(missed[0].key)} at rev {missed[0].revision}"
+            )
+            if followers := view.open_on(read.operation):
+                return bug(text, [read.request, followers[0].creation], _FIX)
+            return doubt(text, "if the program needs the present value, read linearizably.", [read.request])
+    read, changes = behind[0]
+    for write in trace.writes(requests):
+        is_meanwhile = write.request.time_s > read.request.time_s and write.revision <= caught_up
+        if is_meanwhile and trace.contains(read.operation, write.key) and not write.compared_keys():
+            text = (
+                f"its serializable read got rev {read.revision}, without the change of {shown(changes[0].key)}, "
+                f"and it then wrote {shown(write.key)} without a comparison"
+            )
+            check = "if that write depends on the read, read linearizably."
+            return doubt(text, check, [read.request, write.request])
+    return passed("it started from an old answer, and then caught up")
+
+
+def serializable(requests: Sequence[Request], prefix: bytes) -> list[Read]:
+    """Return the serializable reads that concern a prefix."""
+    found = trace.reads(requests)
+    return [
+        read for read in found if read.operation.is_serializable and trace.concerns(read.operation, prefix)
+    ]

@@ -2,10 +2,12 @@
 
 Writing the same value to the same key again is harmless. Applying the same *step* twice is a bug, but the next
 ordinary operation takes the same step too. So a second step is a retry only if the run has more writes than any run
-without a fault, if it breaks the rhythm of a timer, or if the exercising command fails.
-"""
+without a fault, or if it breaks the rhythm of a timer.
 
-from __future__ import annotations
+A server may honestly report that it does not know the write's outcome, and the command then fails. So that failure
+proves nothing by itself. Only the run in which the reply was lost is judged, since the next run repeats the
+operation on purpose.
+"""
 
 import re
 
@@ -41,26 +43,23 @@ def judge(lost: Write, window: Window, habits: Habits) -> Verdict:
 
     if any(write.key == lost.key for write in same_value):
         return passed("it wrote the same value again, which is harmless")
-    if surplus is not None and surplus <= 0:
-        if window.failure is None:
-            return passed("it did not apply the write a second time")
-        text = f"it did not repeat the write, but the command failed ({window.failure})"
-        return doubt(text, "let the command accept an operation whose outcome is unknown.", [lost.request])
-    if same_value and not lost.lease and (surplus or not habits.repeats_values(family)):
+    if surplus is not None and surplus <= 0 and window.failure is None:
+        return passed("it did not apply the write a second time")
+    # A command that fails may stop early, so a retry need not show as a surplus then.
+    is_surplus = surplus is not None and surplus > 0
+    if same_value and not lost.lease and (is_surplus or not habits.repeats_values(family)):
         return _judge_second_key(lost, same_value[0], window, habits)
     if again := [write for write in later if write.key == lost.key and habits.modifies(family)]:
-        return _judge_second_step(lost, again, window, habits, is_surplus=bool(surplus))
+        return _judge_second_step(lost, again, window, habits, is_surplus=is_surplus)
     if window.failure is None:
         return passed("it did not apply the same step a second time")
-    failed = f"the command failed ({window.failure})"
-    if surplus and later:
-        text = f"{_lost(lost)}, and it wrote again at rev {later[0].revision}; {failed}"
-        return bug(
-            text, [lost.request, later[0].request], _FIX_KEY if later[0].key != lost.key else _FIX_STEP
+    if is_surplus and later:
+        text = f"{_lost(lost)}, and it wrote again at rev {later[0].revision}"
+        check = "let the command keep failing for as long as the data is wrong."
+        return doubt(
+            f"{text}; the command failed ({window.failure})", check, [lost.request, later[0].request]
         )
-    return doubt(
-        f"{failed}, but no write was repeated", "let the command accept an unknown outcome.", [lost.request]
-    )
+    return passed("it did not repeat the write, so the command failed only in that run")
 
 
 def _judge_second_key(lost: Write, again: Write, window: Window, habits: Habits) -> Verdict:
@@ -85,7 +84,7 @@ def _judge_second_step(
     reads = trace.reads(window.requests)
     reread = trace.read_before(again, reads, lost.request.time_s)
     requests = [lost.request, *([reread.request] if reread else []), again.request]
-    if window.failure is not None and (repetition or is_surplus):
+    if window.failure is not None and is_surplus:
         return bug(f"{text}; the command failed ({window.failure})", requests, _FIX_STEP)
     if repetition is None:
         return passed("it did not apply the same step a second time")

@@ -1,66 +1,53 @@
 """One run: watch the program without a fault, and then carry out each trial on a program that works."""
 
-from __future__ import annotations
-
 import asyncio
-import random
+import shlex
 import time
-from collections.abc import Callable, Collection, Iterator
-from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 
 from balsa_launcher.client import ClusterClient
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import StoreError
 from balsa_tools.chaos.application import trials
-from balsa_tools.chaos.application.habits import Habits, Window
+from balsa_tools.chaos.application.instance import run_once
+from balsa_tools.chaos.application.judgement import worst
+from balsa_tools.chaos.application.launching import Launcher
+from balsa_tools.chaos.application.observation import Observation
+from balsa_tools.chaos.application.options import Application
+from balsa_tools.chaos.application.recording import ALL_KEYS
 from balsa_tools.chaos.application.stage import Stage
-from balsa_tools.chaos.application.trials import Trial, Trials
-from balsa_tools.chaos.probes import command_probe
+from balsa_tools.chaos.application.trials.trial import Phase, Subject, Trial
 from balsa_tools.chaos.results import terminal
 from balsa_tools.chaos.results.outcome import Outcome
-from balsa_tools.chaos.results.verdicts import HELD, UNPROVEN, Omission, Verdict
-from balsa_tools.chaos.syntax import checks
+from balsa_tools.chaos.results.verdicts import UNPROVEN, FaultSpan, LogLine, Omission, Verdict
 from balsa_tools.report.markup import printable
 
-_LEAST_RUNS, _MOST_RUNS, _LEAST_BASELINE_S = 2, 8, 3.0
-_IDLE_S, _MOST_IDLE_S = 2.5, 12.0  # Writes during this time do not come from the command.
-_UNUSED = {
-    trials.LOSE_REPLY: "writes",
-    trials.STALE_READ: "serializable reads",
-    trials.COMPACT_WATCH: "lasting watch",
-    trials.DELAY_WATCH: "list before a lasting watch",
-    trials.EXPIRE_LEASE: "key whose lease it depends on",
-}
-
-
-@dataclass(frozen=True, slots=True)
-class Application:
-    """What to test. `start_s` is how long the program may take to start, and `patience_s` to react to a fault."""
-
-    program: str
-    command: str | None
-    kinds: Collection[str]
-    start_s: float
-    patience_s: float
+_MAX_LOG_LINES = 60
 
 
 async def run(
-    cluster: ClusterClient, application: Application, outcome: Outcome, say: Callable[[str], None]
+    cluster: ClusterClient,
+    application: Application,
+    variables: Mapping[str, str],
+    outcome: Outcome,
+    say: Callable[[str], None],
 ) -> None:
-    """Test the application, and add the verdicts to `outcome`. Whatever ends the run early becomes its doubt."""
+    """Test the application, and add the verdicts to `outcome`. Whatever ends the run early becomes its doubt.
+    `variables` is the environment that leads to the cluster."""
     try:
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
-            exercise = None
-            if application.command:
-                check = checks.of_command(application.command, 0.0)
-                exercise = await stack.enter_async_context(command_probe.opened(check, cluster.home))
             store = await stack.enter_async_context(StoreAccess.of(cluster.home, cluster.spec).client())
-            stage = Stage(cluster, store, application.program, exercise, application.start_s)
-            stack.callback(stage.kill)
-            followers = [tasks.create_task(stage.follow_history()), tasks.create_task(stage.follow_record())]
-            await _Run(stage, application, outcome, say).run()
+            launcher = Launcher(cluster, application, variables, stack)
+            stage = Stage(cluster, store, application, launcher.command(), launcher.instance)
+            stack.callback(stage.close)
+            followers = [
+                tasks.create_task(stage.recording.follow_history()),
+                tasks.create_task(stage.follow_record()),
+            ]
+            await _Run(stage, launcher, outcome, say).run()
             for follower in followers:
                 follower.cancel()
     except* (ClusterError, StoreError) as errors:
@@ -72,98 +59,142 @@ async def run(
 
 class _Run:
     def __init__(
-        self, stage: Stage, application: Application, outcome: Outcome, say: Callable[[str], None]
+        self, stage: Stage, launcher: Launcher, outcome: Outcome, say: Callable[[str], None]
     ) -> None:
         self._stage = stage
-        self._application = application
+        self._before = launcher.before()
         self._outcome = outcome
         self._say = say
 
     async def run(self) -> None:
         stage = self._stage
-        self._require_passed(await stage.restart())
-        stage.is_one_shot = not stage.has_exercise and stage.program.status == 0
-        if not stage.requests:
-            raise ClusterError(self._silence())
-        self._say(f"Watching {stage.requests[-1].client} without a fault.")
-        observed_from_s = time.time()
-        plan = Trials(stage, await self._observe(), observed_from_s, self._application.patience_s)
-        chosen = [trial for trial in plan.all() if trial.kind in self._application.kinds]
-        random.Random(self._outcome.seed).shuffle(chosen)
-        self._outcome.not_tested += [*self._unused(chosen), *plan.untried]
-        if not chosen:
+        outcome = self._outcome
+        stage.instances = [await stage.instance(number + 1) for number in range(stage.application.replicas)]
+        await self._seed()
+        observation = Observation(stage)
+        await observation.start()
+        clients = (str(instance.requests[-1].client) for instance in stage.instances)
+        self._say(f"Watching {', '.join(clients)} without a fault.")
+        observed = await observation.observe()
+        self._recovery = observed.recovery
+        subject = Subject(stage, observed.habits, observed.start, observed.recovery, self._reset)
+        planned, omissions = trials.plan(subject, outcome.seed)
+        outcome.not_tested += omissions
+        if not planned:
             raise ClusterError(
                 "No fault found anything to strike. Give a command that exercises the program after --."
             )
-        for trial in chosen:
-            judgement = await self._try(trial)
-            if trial is not chosen[-1] and not stage.is_one_shot:
-                await self._recover(judgement)
-        if all(verdict.result == UNPROVEN for verdict in self._outcome.verdicts):
+        try:
+            while planned:
+                await self._try_unless_pointless(subject, planned[0])
+                del planned[0]
+        finally:
+            outcome.not_tested += (
+                Omission(trial.label, "the run ended early", _flag(trial)) for trial in planned
+            )
+        if all(verdict.result == UNPROVEN for verdict in outcome.verdicts):
             raise ClusterError("No fault has shown whether the program is right.")
 
-    async def _observe(self) -> Habits:
-        stage = self._stage
-        runs: list[Window] = []
-        while len(runs) < _LEAST_RUNS or (
-            len(runs) < _MOST_RUNS and sum(run.seconds for run in runs) < _LEAST_BASELINE_S
-        ):
-            if stage.is_one_shot:
-                await stage.prepare()
-            runs.append(await stage.drive())
-            self._require_passed(runs[-1])
-        idle = await stage.idle(0.0 if stage.is_one_shot else _IDLE_S)
-        while (
-            habits := Habits(runs, idle, stage.history)
-        ).has_unmeasured_timer() and idle.seconds < _MOST_IDLE_S:
-            idle = idle.followed_by(await stage.idle(_IDLE_S))
-        return habits
-
-    def _require_passed(self, window: Window) -> None:
-        stage = self._stage
-        status = stage.program.status
-        if status or (status == 0 and stage.has_exercise):
-            raise ClusterError(
-                self._with_output(f"The program has exited with status {status}, without a fault.")
+    async def _try_unless_pointless(self, subject: Subject, trial: Trial) -> None:
+        if trial.phase is Phase.LAST and any(verdict.is_bug for verdict in self._outcome.verdicts):
+            self._outcome.not_tested.append(
+                Omission(trial.label, "it takes minutes, and a bug was found before", _flag(trial))
             )
-        if window.failure:
-            hint = "" if stage.requests else f" {self._silence()}"
+            return
+        if not self._recovery.is_well and not await self._reset():
+            reason = self._recovery.latest.text
             raise ClusterError(
-                self._with_output(f"The command fails without a fault: {window.failure}.{hint}")
+                f"The run ends early, because the program fails even on an empty store: {reason}."
             )
+        await self._try(subject, trial)
 
-    def _silence(self) -> str:
-        return (
-            "The program has sent no request to the temporary store. It has to stay in the foreground, and to "
-            "connect to $ETCDCTL_ENDPOINTS, as in --app './service --endpoints $ETCDCTL_ENDPOINTS'."
-        )
-
-    def _with_output(self, text: str) -> str:
-        lines = self._stage.program.last_lines()
-        return "\n    ".join([f"{text} The program's last output:", *lines]) if lines else text
-
-    def _unused(self, chosen: list[Trial]) -> Iterator[Omission]:
-        for kind, habit in _UNUSED.items():
-            if kind in self._application.kinds and all(trial.kind != kind for trial in chosen):
-                yield Omission(kind, f"the program showed no {habit}")
-
-    async def _try(self, trial: Trial) -> Verdict:
+    async def _try(self, subject: Subject, trial: Trial) -> None:
+        stage = self._stage
+        recovery = self._recovery
         outcome = self._outcome
-        self._stage.forget_details()
+        stage.begin_trial()
+        recovery.begin()
         began_s = time.time()
         judgement = await trial.run()
-        verdict = replace(judgement, fault=trial.kind, label=str(trial))
+        if judgement.is_bug:
+            recovery.is_well = False
+        else:
+            recovered = recovery.verdict or await recovery.judge(subject.patience_s(trial.choice))
+            judgement = _combined(judgement, recovered)
+            recovery.is_well = recovery.is_well and not judgement.is_bug and trial.leaves_program_intact
+        await stage.stop_exercising()
+        verdict = replace(
+            judgement,
+            fault=trial.choice.kind,
+            label=trial.label,
+            habit=trial.habit,
+            spans=[
+                FaultSpan(done.fault.kind, done.from_s, done.to_s or done.from_s)
+                for done in stage.faults.injections
+            ],
+            log=() if judgement.has_held else self._log_around(judgement, began_s),
+        )
+        outcome.instances.update({instance.session: instance.number for instance in stage.all_instances})
         self._say(terminal.trial(outcome.add_trial(verdict, began_s, time.time())))
-        return judgement
 
-    async def _recover(self, judgement: Verdict) -> None:
-        """Make sure that the next trial begins with a program that works, so that it is not blamed for this one."""
+    def _log_around(self, verdict: Verdict, began_s: float) -> list[LogLine]:
+        """Return this trial's lines that are closest in time to a verdict's requests, or else the last ones."""
+        moments_s = [request.time_s for request in verdict.requests if request.time_s >= began_s] or [
+            time.time()
+        ]
+        lines = [
+            LogLine(line.time_s, instance.number, line.text)
+            for instance in self._stage.all_instances
+            for line in instance.program.output()
+            if line.time_s >= began_s
+        ]
+        nearest = sorted(
+            range(len(lines)), key=lambda index: min(abs(lines[index].time_s - at) for at in moments_s)
+        )
+        return sorted(
+            (lines[index] for index in sorted(nearest[:_MAX_LOG_LINES])), key=lambda line: line.time_s
+        )
+
+    async def _reset(self) -> bool:
+        """Start the program again, and tell whether it works. A bug may have left wrong data, so if the program
+        does not work, it starts as it did at first."""
         stage = self._stage
-        seems_well = judgement.result == HELD and stage.program.status is None
-        if seems_well and (stage.has_just_passed or not (await stage.drive()).failure):
+        store = stage.store
+        await self._recovery.restart(allowed_s=self._recovery.start_s)
+        if self._recovery.is_well:
+            return True
+        await stage.kill(stage.instances)
+        await stage.revoke(set(await store.leases()))
+        if await store.auth.is_enabled():
+            await store.auth.disable()
+        for user in await store.auth.users():
+            await store.auth.delete_user(user)
+        for role in await store.auth.roles():
+            await store.auth.delete_role(role)
+        await store.delete_range(*ALL_KEYS)
+        await self._seed()
+        await self._recovery.restart()
+        return self._recovery.is_well
+
+    async def _seed(self) -> None:
+        if self._before is None:
             return
-        # A bug may have left wrong data, so the program starts as it did at first.
-        if failure := (await stage.restart(with_empty_store=True)).failure:
-            raise ClusterError(
-                f"The run ends early, because the command fails even after a new start: {failure}."
-            )
+        self._before.kill()
+        limit_s = self._stage.application.start_s
+        failure: str | None = f"it did not end within {limit_s:g} s"
+        with suppress(TimeoutError):
+            failure = await asyncio.wait_for(run_once(self._before), limit_s)
+        if failure:
+            raise ClusterError(f"The command of --before fails: {failure}.")
+
+
+def _combined(reaction: Verdict, recovered: Verdict) -> Verdict:
+    """Join what the program did in a trial with how it has recovered. A pass needs both."""
+    if reaction.has_held and recovered.has_held:
+        return replace(reaction, evidence=recovered.evidence)
+    return worst([reaction, recovered])
+
+
+def _flag(trial: Trial) -> str:
+    option = [word for word in trial.label.split() if word.startswith("for=")]
+    return f"--fault {shlex.quote(' '.join([trial.choice.kind, *option]))}"

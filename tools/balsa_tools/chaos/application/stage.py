@@ -1,37 +1,39 @@
-"""The temporary store, the user's program, and the command that exercises it. Everything raises ClusterError."""
-
-from __future__ import annotations
+"""The temporary store, the instances of the user's program, and the command that exercises them. Everything raises
+ClusterError."""
 
 import asyncio
-import os
-import random
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
-from itertools import takewhile
+from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
+from contextlib import suppress
+from typing import NamedTuple, Protocol
 
-from balsa_launcher import control
 from balsa_launcher.client import ClusterClient
-from balsa_launcher.errors import ClusterError
-from balsa_store.client import StoreClient, StoreError, record_reader
-from balsa_store.client.request_record import Request
+from balsa_store.client import StoreClient, StoreError
+from balsa_store.client.request_record import Operation, Request
 from balsa_tools.chaos.application import trace
 from balsa_tools.chaos.application.habits import Window
-from balsa_tools.chaos.application.program import Program
-from balsa_tools.chaos.application.trace import Change, History
-from balsa_tools.chaos.faults import catalog, schedule
-from balsa_tools.chaos.faults import plan as plans
-from balsa_tools.chaos.faults.catalog.clients import MAX_KEY_BYTES
-
-Exercise = Callable[[], Awaitable[str]]  # It returns how the command has failed, or an empty text.
+from balsa_tools.chaos.application.injection import Faults
+from balsa_tools.chaos.application.instance import Instance, ending
+from balsa_tools.chaos.application.options import Application
+from balsa_tools.chaos.application.recording import POLL_S, Recording
 
 OBSERVATION_S = 3.0  # This long stands in for one run of the command if there is none.
-_POLL_S = 0.05
-_QUIET_S, _MOST_SETTLING_S = 0.15, 0.5
-_LONGEST_FAULT = "for=10m"  # Each trial heals its fault much sooner.
-_KEPT_FROM_START = 5000  # A program's first requests show how it has begun its watches.
-_ALL_KEYS = (b"\0", b"\0")
+_QUIET_S = 0.15
+_MOST_SETTLING_S = 0.5
+_LEAST_PAUSE_S = 0.2  # between two runs of the command; in a long fault it grows
+_MOST_PAUSE_S = 5.0
+
+
+class Command(Protocol):
+    def __call__(self, endpoints: Sequence[str]) -> Awaitable[str | None]:
+        """Run the user's command once with these endpoints, and return how it has failed."""
+
+
+class Run(NamedTuple):
+    """One run of the command."""
+
+    began_s: float
+    failure: str | None
 
 
 class Stage:
@@ -39,64 +41,54 @@ class Stage:
         self,
         cluster: ClusterClient,
         store: StoreClient,
-        command: str,
-        exercise: Exercise | None,
-        start_s: float,
+        application: Application,
+        command: Command | None,
+        new_instance: Callable[[int], Awaitable[Instance]],
     ) -> None:
-        self.history = History()
-        self.requests: list[Request] = []  # those of the program's present run
+        self.application = application
         self.store = store
-        self.has_exercise = exercise is not None
+        self.members = cluster.spec.store_members()
+        self.recording = Recording(store, self.members, self._take)
+        self.history = self.recording.history
+        self.instances: list[Instance] = []  # those that are meant to run
+        self.faults = Faults(cluster, self.recording, lambda: self.instances)
         self.is_one_shot = False  # The program does its work and exits, so each of its runs is the exercise.
-        self.has_just_passed = False  # the latest run of the command
-        self._cluster = cluster
-        self._cursor = record_reader.Cursor()
+        # These two lists begin anew with each trial.
+        self.requests: list[Request] = []  # of all instances and starts
+        self.runs: list[Run] = []
         self._command = command
-        self._exercise = exercise
-        self._start_s = start_s
-        self._program: Program | None = None
-        self._is_released = False
-        self._reading = asyncio.Lock()
+        self._new_instance = new_instance
+        self._by_session: dict[int, Instance] = {}
+        self._own_keys: set[bytes] = set()
+        self._exercise: tuple[asyncio.Task[None], asyncio.Event] | None = None
 
     @property
-    def program(self) -> Program:
-        assert self._program is not None
-        return self._program
+    def has_command(self) -> bool:
+        return self._command is not None
+
+    @property
+    def all_instances(self) -> list[Instance]:
+        """Return the instances that have ever run, including one that a trial has added."""
+        return list(self._by_session.values())
 
     # ---- what has happened
 
-    async def follow_history(self) -> None:
-        async for response in self.store.watch(*_ALL_KEYS, start_revision=1):
-            for event in response.events:
-                value = event.kv.value if event.type == "PUT" else None
-                self.history.add(Change(event.kv.mod_revision, event.kv.key, value, event.kv.lease))
-            if self.history.size_bytes > trace.MAX_HISTORY_BYTES:
-                raise ClusterError("the program has written more than this test can keep; use a lighter load")
-
     async def follow_record(self) -> None:
-        """Read the record often enough that it drops nothing."""
+        """Read the record often enough that it drops nothing, and the output often enough to know its times."""
         while True:
             await self.refresh()
-            await asyncio.sleep(2 * _POLL_S)
+            for instance in self.all_instances:
+                instance.program.output()
+            await asyncio.sleep(2 * POLL_S)
 
     async def refresh(self) -> None:
-        """Bring the requests up to date, and the history at least as far."""
-        async with self._reading:
-            reading = await record_reader.read(self.store, self._cursor)
-            self._cursor = reading.cursor
-            for failure in reading.failures.values():
-                raise ClusterError(f"The store's record of requests cannot be read: {failure}.")
-            if reading.has_dropped:  # A missing request could make a correct program look wrong.
-                raise ClusterError(
-                    "The store's record has dropped requests. Test the program under a lighter load."
-                )
-            revision = (await self.store.range(_ALL_KEYS[0])).revision
-            while self.history.revision < revision:  # noqa: ASYNC110 - the watch is a moment behind
-                await asyncio.sleep(_POLL_S / 10)
-            if self._program is not None:
-                self.requests += [
-                    request for request in reading.requests if request.client.session == self._program.session
-                ]
+        await self.recording.refresh()
+
+    def _take(self, request: Request) -> None:
+        if (instance := self._by_session.get(request.client.session)) is not None:
+            instance.take(request)
+            self.requests.append(request)
+            self._own_keys.update(step.key for step in request.operations if step.kind in ("put", "delete"))
 
     async def until(self, is_done: Callable[[], object], timeout_s: float) -> bool:
         """Wait for something to be seen, and tell whether it was."""
@@ -107,80 +99,7 @@ class Stage:
                 return True
             if time.monotonic() >= deadline_s:
                 return False
-            await asyncio.sleep(_POLL_S)
-
-    def forget_details(self) -> None:
-        """Bound the memory between two trials, and keep what tells of the program's watches and leases."""
-        self.requests[_KEPT_FROM_START:] = [
-            request
-            for request in self.requests[_KEPT_FROM_START:]
-            if request.watch or request.lease or any(operation.lease for operation in request.operations)
-        ]
-
-    # ---- the program
-
-    async def prepare(self) -> None:
-        """Replace the program by one that has a session, but does not run yet. Its earlier leases stay."""
-        self.kill()
-        await self.refresh()
-        self._program = Program(self._command, os.environ, self._cluster.home.root / "application.log")
-        self._is_released = False
-        self.requests = []
-
-    def release(self) -> None:
-        if not self._is_released:
-            self._is_released = True
-            self.program.release()
-
-    def kill(self) -> None:
-        if self._program is not None:
-            self._program.kill()
-
-    async def revoke_leases(self) -> None:
-        """End the leases of a program that was killed, so that the next one need not wait for their expiry."""
-        for lease in await self.store.leases():
-            with suppress(StoreError):  # It has just expired.
-                await self.store.lease_revoke(lease)
-
-    async def restart(self, *, with_empty_store: bool = False, timeout_s: float | None = None) -> Window:
-        """Start the program again, and return the first run of the command that passes, or else the last one."""
-        await self.prepare()
-        await self.revoke_leases()
-        if with_empty_store:
-            await self.store.delete_range(*_ALL_KEYS)
-        self.release()
-        if not self.has_exercise:
-            await self.until(lambda: self.requests or self.program.status is not None, self._start_s)
-            return await self.drive()
-        # Most programs talk to the store as they start. The others get their first request from the command.
-        await self.until(lambda: self.requests or self.program.status is not None, 1.0)
-        return await self.drive_until_passed(timeout_s or self._start_s)
-
-    async def drive_until_passed(self, timeout_s: float) -> Window:
-        deadline_s = time.monotonic() + timeout_s
-        while (window := await self.drive()).failure and self.program.status is None:
-            if time.monotonic() >= deadline_s:
-                break
-            await asyncio.sleep(4 * _POLL_S)
-        return window
-
-    async def drive(self) -> Window:
-        """Exercise the program once, and return its requests of that time."""
-        await self.refresh()
-        first = len(self.requests)
-        began_s = time.monotonic()
-        self.release()
-        failure = None
-        if self._exercise is not None:
-            failure = await self._exercise() or None
-        else:
-            limit_s = self._start_s if self.is_one_shot else OBSERVATION_S
-            await self.until(lambda: self.program.status is not None, limit_s)
-            if self.is_one_shot and self.program.status != 0:
-                failure = f"exit status {self.program.status}" if self.program.status else "it did not end"
-        self.has_just_passed = failure is None
-        await self._settle()
-        return Window(self.requests[first:], time.monotonic() - began_s, failure)
+            await asyncio.sleep(POLL_S)
 
     async def idle(self, seconds: float) -> Window:
         first = len(self.requests)
@@ -188,7 +107,106 @@ class Stage:
         await self.refresh()
         return Window(self.requests[first:], seconds)
 
-    async def _settle(self) -> None:
+    def begin_trial(self) -> None:
+        self.requests = []
+        self.runs = []
+        self.faults.injections = []
+        for instance in self.instances:
+            instance.forget_details()
+
+    # ---- the program and the store
+
+    async def instance(self, number: int) -> Instance:
+        """Return the instance with a number. A new one has not been started."""
+        if not (known := [instance for instance in self.all_instances if instance.number == number]):
+            known.append(await self._new_instance(number))
+            self._by_session[known[0].session] = known[0]
+        return known[0]
+
+    async def kill(self, instances: Iterable[Instance]) -> None:
+        """Kill instances and end their leases, so that their next start need not wait for the expiry."""
+        for instance in instances:
+            instance.kill()
+            await self.refresh()
+            await self.revoke({request.lease for request in instance.requests})
+
+    async def revoke(self, leases: Set[int]) -> None:
+        for lease in leases & set(await self.store.leases()):
+            with suppress(StoreError):  # It has just expired.
+                await self.store.lease_revoke(lease)
+
+    def probe_key(self, keys: Operation) -> bytes | None:
+        """Return an existing key of a range that the program has never written, if there is one."""
+        foreign = (key for key in self.history.present if key not in self._own_keys)
+        return next((key for key in foreign if trace.contains(keys, key)), None)
+
+    async def probe(self, keys: Operation) -> None:
+        """Put a key of a range again with its own value and lease, so that its watches get an event."""
+        if (key := self.probe_key(keys)) is not None:
+            with suppress(StoreError):  # The key has just been deleted, or the store has no leader.
+                await self.store.put(key, b"", ignore_value=True, ignore_lease=True)
+
+    # ---- the command
+
+    async def drive(self) -> Window:
+        """Exercise the program once, and return its requests of that time."""
+        await self.stop_exercising()
+        await self.refresh()
+        first = len(self.requests)
+        began_s = time.monotonic()
+        run = await self._run()
+        await self.settle()
+        return Window(self.requests[first:], time.monotonic() - began_s, run.failure)
+
+    def start_exercising(self) -> None:
+        """Run the command again and again in the background. `runs` has the results."""
+        if self._exercise is None and (self.has_command or self.is_one_shot):
+            is_over = asyncio.Event()
+            self._exercise = asyncio.create_task(self._repeat(is_over)), is_over
+
+    async def stop_exercising(self) -> None:
+        """Let the command's present run end by itself, since half a run could leave data that fails the next."""
+        if self._exercise is not None:
+            task, is_over = self._exercise
+            self._exercise = None
+            is_over.set()
+            await task
+
+    def close(self) -> None:
+        if self._exercise is not None:
+            self._exercise[0].cancel()
+
+    async def _repeat(self, is_over: asyncio.Event) -> None:
+        began_s = time.time()
+        while not is_over.is_set():
+            await self._run()
+            # After a fault's end, the runs follow each other quickly again.
+            began_s = max([began_s, *(injection.to_s or 0.0 for injection in self.faults.injections)])
+            pause_s = min(max((time.time() - began_s) / 10, _LEAST_PAUSE_S), _MOST_PAUSE_S)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(is_over.wait(), pause_s)
+
+    async def _run(self) -> Run:
+        began_s = time.time()
+        failure = None
+        if self._command is not None:
+            healthy = [url for name, url in self.members.items() if name != self.faults.absent_member]
+            failure = await self._command(healthy[: self.application.stores])
+        elif self.is_one_shot:
+            (instance,) = self.instances
+            instance.start()
+            await self.until(lambda: instance.program.status is not None, self.application.start_s)
+            if (status := instance.program.status) != 0:
+                failure = "it did not end" if status is None else ending(status)
+        else:
+            await self.until(self.exited, OBSERVATION_S)
+        self.runs.append(Run(began_s, failure))
+        return self.runs[-1]
+
+    def exited(self) -> list[Instance]:
+        return [instance for instance in self.instances if instance.program.status is not None]
+
+    async def settle(self) -> None:
         """Wait for the writes that the program makes just after it has answered the command."""
         deadline_s = time.monotonic() + _MOST_SETTLING_S
         revision = 0
@@ -196,24 +214,3 @@ class Stage:
             revision = self.history.revision
             await asyncio.sleep(_QUIET_S)
             await self.refresh()
-
-    # ---- faults
-
-    @asynccontextmanager
-    async def fault(self, kind: str, key: bytes = b"", delay_s: float = 0.0) -> AsyncIterator[None]:
-        """Keep a fault of the catalogue in force for the program, but not for the command, while the block runs."""
-        options = [f"key={prefix}"] if (prefix := _printable_prefix(key)) else []
-        entry = plans.entry([kind, str(self.program.session), *options, _LONGEST_FAULT])
-        strike = schedule.drawn(entry, [], random.Random(0))
-        strike = replace(strike, fault=replace(strike.fault, delay_s=delay_s))
-        lease, _ = await asyncio.to_thread(catalog.land, self._cluster, strike, os.getpid())
-        try:
-            yield
-        finally:
-            request: control.Faults = {"op": "heal", "ids": [lease]}
-            await asyncio.to_thread(lambda: control.call(self._cluster.home, request))
-
-
-def _printable_prefix(key: bytes) -> str:
-    """Return as much of a key as the option `key=` of a fault accepts. The fault may then strike other keys too."""
-    return "".join(takewhile(str.isprintable, key[:MAX_KEY_BYTES].decode(errors="surrogateescape")))

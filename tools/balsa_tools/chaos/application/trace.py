@@ -1,7 +1,5 @@
 """What a run has seen: the changes of the store's keys, and questions about recorded requests. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
@@ -33,6 +31,7 @@ class History:
     def __init__(self, changes: Iterable[Change] = ()) -> None:
         self._changes: list[Change] = []
         self._by_key: dict[bytes, list[Change]] = defaultdict(list)
+        self.present: dict[bytes, Change] = {}  # the latest put of each key that exists
         self.size_bytes = 0
         for change in changes:
             self.add(change)
@@ -42,6 +41,10 @@ class History:
             change = Change(change.revision, change.key, hashlib.sha256(change.value).digest(), change.lease)
         self._changes.append(change)
         self._by_key[change.key].append(change)
+        if change.value is None:
+            self.present.pop(change.key, None)
+        else:
+            self.present[change.key] = change
         self.size_bytes += _CHANGE_OVERHEAD_BYTES + len(change.key) + len(change.value or b"")
 
     @property
@@ -80,6 +83,15 @@ class Write(NamedTuple):
     def revision(self) -> int:
         return self.request.revision
 
+    @property
+    def session(self) -> int:
+        return self.request.client.session
+
+    @property
+    def is_fenced(self) -> bool:
+        """Tell whether the write depended on another key than its own."""
+        return bool(self.compared_keys() - {self.key})
+
     def compared_keys(self) -> set[bytes]:
         return {operation.key for operation in self.request.operations if operation.kind == "compare"}
 
@@ -110,10 +122,31 @@ def _executed(requests: Iterable[Request], kind: str) -> Iterator[tuple[Request,
             yield from ((request, operation) for operation in request.operations if operation.kind == kind)
 
 
+def struck(requests: Iterable[Request], kind: str) -> list[Request]:
+    return [request for request in requests if request.fault == kind]
+
+
+def served(requests: Iterable[Request], since_s: float) -> list[Request]:
+    """Return the requests that have begun since a moment, and that the store has answered without a fault."""
+    return [
+        request
+        for request in requests
+        if request.time_s >= since_s
+        and request.outcome in (OK, COMPARE_FAILED)
+        and request.is_answered
+        and not request.fault
+    ]
+
+
 def contains(operation: Operation, key: bytes) -> bool:
     if not operation.range_end:
         return key == operation.key
     return operation.key <= key and (operation.range_end == _NO_END or key < operation.range_end)
+
+
+def concerns(operation: Operation, prefix: bytes) -> bool:
+    """Tell whether an operation's keys include one with a prefix."""
+    return operation.key.startswith(prefix) or contains(operation, prefix)
 
 
 def overlaps(one: Operation, other: Operation) -> bool:

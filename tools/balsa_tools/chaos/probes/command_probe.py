@@ -33,15 +33,15 @@ async def opened(
     argv = words.split(check.subject)
     if shutil.which(argv[0]) is None:
         raise BadPlan(f"the command {argv[0]} is not found, or is not executable")
-    yield _Command(argv, environment.of_checks(home, argv), mask)
+    yield Command(argv, environment.of_checks(home, argv), mask)
 
 
-class _Command:
+class Command:
     """Runs a command in a process group of its own, of which nothing outlives the run."""
 
-    def __init__(self, argv: list[str], environment: dict[str, str], mask: Masking) -> None:
+    def __init__(self, argv: list[str], environment: dict[str, str], mask: Masking = WITHOUT_SECRETS) -> None:
         self._argv = argv
-        self._environment = environment
+        self.environment = environment
         self._mask = mask
         self._timeout_s: float | None = None
 
@@ -67,7 +67,7 @@ class _Command:
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
-            env=self._environment,
+            env=self.environment,
             start_new_session=True,
         )
         guard = SessionGuard(process.pid)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from balsa_launcher.home import HOME_VARIABLE, Home
@@ -12,12 +12,14 @@ from balsa_launcher.store_access import StoreAccess
 from balsa_tools import etcdctl_wrapper, store_variables
 
 
-def of_checks(home: Home, argv: Sequence[str] = ()) -> dict[str, str]:
+def of_checks(
+    home: Home, argv: Sequence[str] = (), inherited: Mapping[str, str] = os.environ
+) -> dict[str, str]:
     """Return the environment for a function, or for the command `argv`. Raises ClusterError.
 
     A command gets the store's variables that the user has not set. A function gets them only as defaults.
     """
-    variables = {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}
+    variables = {**inherited, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}
     if (spec := spec_file.load(home)) is None:
         return variables
     own = StoreAccess.of(home, spec).variables()

@@ -10,7 +10,7 @@ import re
 import signal
 import ssl
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -72,7 +72,9 @@ def opened(
     )
 
 
-def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextManager[Probe]:
+def without_api(
+    check: Check, cluster: ClusterClient, variables: Mapping[str, str] = os.environ
+) -> AbstractAsyncContextManager[Probe]:
     """Open the probe of a check as `opened` does, in a cluster that has only a store. Raises BadPlan."""
     if check.kind in (checks.OBJECT, checks.SERVICE, checks.WORKLOAD):
         raise BadPlan(f"the check {check.subject} {NO_API}")
@@ -80,7 +82,7 @@ def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextMan
         return _store(cluster)
     if check.kind == checks.COMMAND:
         return command_probe.opened(check, cluster.home)
-    return _http(check) if check.kind == checks.HTTP else _Function(check, cluster.home)
+    return _http(check) if check.kind == checks.HTTP else _Function(check, cluster.home, variables=variables)
 
 
 @asynccontextmanager
@@ -175,9 +177,15 @@ async def _discover(client: Client, kind: str) -> GVR:
 class _Function:
     """A user's function, in a process of its own: there it can hang, crash, and import modules named as ours."""
 
-    def __init__(self, check: Check, home: Home, mask: Masking = WITHOUT_SECRETS) -> None:
+    def __init__(
+        self,
+        check: Check,
+        home: Home,
+        mask: Masking = WITHOUT_SECRETS,
+        variables: Mapping[str, str] = os.environ,
+    ) -> None:
         self._subject, self._is_invariant = check.subject, check.is_invariant
-        self._environment = environment.of_checks(home)
+        self._environment = environment.of_checks(home, inherited=variables)
         self._process: asyncio.subprocess.Process | None = None
         self._mask = mask
         self._printed: Relay | None = None

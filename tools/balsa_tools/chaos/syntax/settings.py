@@ -10,6 +10,27 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
         "",
         "test a program that uses etcd: start it on a temporary store, and aim faults at it",
     ),
+    "ready": (
+        "CHECK",
+        "",
+        "with --app: a URL, FILE.py:FUNCTION or command that passes once the program has started",
+    ),
+    "before": (
+        "COMMAND",
+        "",
+        "with --app: run this whenever the store is new or emptied, to seed keys or users",
+    ),
+    "after-start": ("COMMAND", "", "with --app: run this after each start of the program, until it succeeds"),
+    "stores": (
+        "1|3|5",
+        "",
+        "with --app: how many members the store has, whose endpoints the program gets (default: 1)",
+    ),
+    "replicas": (
+        "N",
+        "",
+        "with --app: how many copies run, each with its number in $BALSA_REPLICA (default: 1)",
+    ),
     "port": ("N", "", "with --app: the port of the temporary store; 0 takes a free one (default: 2379)"),
     "namespace": ("NAME", "", "namespace of that workload (default: from your kubeconfig)"),
     "minutes": (
@@ -33,7 +54,7 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
     "require-proof": ("", "false", "exit with 3 if any verdict is ?"),
 }
 SWITCHES = ("require-proof",)  # Their flags take no value. A file gives true or false.
-OF_APP = ("port",)  # These settings need `app`.
+OF_APP = ("ready", "before", "after-start", "stores", "replicas", "port")  # These settings need `app`.
 REPEATED = {  # key in a file: the flag, what it takes, help
     "faults": (
         "fault",
