@@ -40,10 +40,10 @@ def build(entry: Entry, release: str) -> Path:
 
 
 def link_etcd(folder: Path) -> None:
-    """Put `etcd` and `etcdctl` 3.7 into the folder. Compile them unless the PATH has `etcd37` and `etcdctl37`."""
+    """Compile `etcd` and `etcdctl` 3.7 if necessary, and put them into the folder."""
     folder.mkdir(parents=True, exist_ok=True)
     for name in ("etcd", "etcdctl"):
-        (folder / name).symlink_to(shutil.which(f"{name}37") or go_programs.built(name))
+        (folder / name).symlink_to(go_programs.built(name))
 
 
 def _run(folder: Path, *command: str) -> None:
