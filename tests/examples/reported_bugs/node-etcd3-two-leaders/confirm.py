@@ -1,4 +1,9 @@
+import runpy
+
+from tests.examples.reported_bugs.entries import HERE
 from tests.examples.reported_bugs.lab import START_S, Lab, within
+
+fails_after_an_outage = runpy.run_path(HERE / "node-etcd3-leaders-after-outage/confirm.py")["shows_bug"]
 
 
 def shows_bug(lab: Lab) -> bool:
