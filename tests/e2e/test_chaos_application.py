@@ -179,7 +179,10 @@ def test_a_program_that_keeps_its_invalid_token_is_found(chaos, tmp_path):
     before = f"{python} users.py"
     flags = ["--before", before, "--ready", "test -e ready", "--fault=expire-token", "--tolerate=2s"]
     status, report = chaos("--app", program, *flags)
-    assert set(with_result(report, "failed")) == {"expire-token", "expire-token connection=open"}, report
+    assert set(with_result(report, "failed")) == {
+        "expire-token connection=reset",
+        "expire-token connection=open",
+    }, report
     assert status == 1
 
 
@@ -208,10 +211,11 @@ def test_a_compaction_waits_for_a_change_that_comes_late_in_the_command(chaos):
     ("words", "reason"),
     [
         (("--app", "echo no configuration; exit 7"), "The program's last output:\n    no configuration"),
+        (("--app", "echo broken; exit 7", "--", "sleep", "600"), "The program's last output:\n    broken"),
         (("--app", "sleep 600", "--recover=1s"), "has sent no request to the temporary store"),
         (("--app", service("fixed.py"), "--recover=2s", "--", "false"), "The command fails without a fault"),
     ],
-    ids=["exits", "silent", "failing command"],
+    ids=["exits", "waiting command", "silent", "failing command"],
 )
 def test_what_cannot_be_tested_is_not_called_right(chaos, words, reason):
     status, report = chaos(*words)

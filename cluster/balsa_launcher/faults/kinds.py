@@ -44,6 +44,7 @@ class Fault:
     clients: tuple[str, ...] = ()  # of the store, as selectors of `balsa_base.program.client_faults`
     key: str = ""  # the prefix of the keys that a fault of clients concerns
     connection: str = client_faults.RESET
+    pattern: str = ""  # see `ClientFault`
 
     def hooks(self) -> dict[str, Any]:
         """Return the fault's settings for its process, as arguments of `balsa_base.program.faults.Faults`."""

@@ -421,6 +421,7 @@ def _for_members(fault: Fault, journal: Path) -> dict[str, Any]:
             fault.delay_s,
             fault.direction,
             fault.connection,
+            fault.pattern,
         )
     )
 

@@ -95,6 +95,9 @@ class ClientFault:
     delay_s: float = 0.0
     direction: str = "both"
     connection: str = RESET
+    # If this is set, the write that a fault waits for has to match it as `put KEY` or `delete KEY`. It is a regular
+    # expression in which each character stands for one byte.
+    pattern: str = ""
 
 
 @dataclass(frozen=True, slots=True)

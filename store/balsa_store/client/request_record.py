@@ -27,6 +27,8 @@ DISCONNECTED = "disconnected"
 WATCH_CREATE = "WatchCreate"
 WATCH_END = "WatchEnd"
 LEASE_EXPIRE = "LeaseExpire"
+# This is the target of a get that only counts a range, or takes only one of its keys.
+GLANCE = "GLANCE"
 
 
 def parts(with_balsa: bool) -> tuple[str, ...]:
@@ -71,7 +73,9 @@ class Operation(msgspec.Struct, frozen=True):
     revision: int = 0
     is_serializable: bool = False
     count: int = 0  # how many keys a get has found, or a delete has deleted
-    target: str = ""  # what a comparison looks at: VERSION, CREATE, MOD, VALUE or LEASE
+    target: str = (
+        ""  # what a comparison looks at: VERSION, CREATE, MOD, VALUE or LEASE; for a get, "" or GLANCE
+    )
 
     def overlaps(self, key: bytes, range_end: bytes = b"") -> bool:
         """Tell whether this operation and a key or range can have a key in common."""

@@ -11,6 +11,7 @@ from itertools import repeat
 from typing import Any
 
 from balsa_store.client.channel_codec import Grant, Revoke
+from balsa_store.client.request_record import GLANCE
 from balsa_store.mvcc import messages as kv
 from balsa_store.service import auth_messages as locks
 from balsa_store.service import messages as m
@@ -21,6 +22,8 @@ Fields = tuple[Any, ...]
 
 def of_range(request: kv.RangeRequest, response: kv.RangeResponse | None) -> Fields:
     count = response.count if response else 0
+    if request.count_only or (request.limit == 1 and count > 1):
+        return "get", request.key, request.range_end, 0, request.revision, request.serializable, count, GLANCE
     return "get", request.key, request.range_end, 0, request.revision, request.serializable, count
 
 

@@ -1,5 +1,6 @@
 """Which clients, keys and requests a fault concerns."""
 
+import re
 from itertools import product
 
 import pytest
@@ -56,17 +57,17 @@ def test_only_the_branch_that_ran_counts():
     deletion = kv.RequestOp(request_delete_range=kv.DeleteRangeRequest(b"a", b"b"))
     request = kv.TxnRequest(success=[kv.RequestOp(request_txn=nested)], failure=[deletion])
     put = kv.TxnResponse(2, True, [kv.TxnResponse(2, True, [kv.PutResponse(2)])])
-    assert rules.changed_key(b"a/", request, put) == b"a/1"
-    assert rules.changed_key(b"b/", request, put) is None
+    assert rules.changed_key(rules.Aim(b"a/"), request, put) == b"a/1"
+    assert rules.changed_key(rules.Aim(b"b/"), request, put) is None
     assert rules.leased_put(b"a/", request, put).lease == 3
     for deleted, key in ((0, None), (1, b"a")):
         response = kv.TxnResponse(2, False, [kv.DeleteRangeResponse(2, deleted)])
-        assert rules.changed_key(b"a/", request, response) == key
+        assert rules.changed_key(rules.Aim(b"a/"), request, response) == key
         assert rules.leased_put(b"a/", request, response) is None
 
 
 def test_a_refused_write_has_changed_nothing():
-    assert rules.changed_key(b"", kv.PutRequest(b"a"), kv.Refusal(5, "lease not found")) is None
+    assert rules.changed_key(rules.Aim(b""), kv.PutRequest(b"a"), kv.Refusal(5, "lease not found")) is None
 
 
 def test_a_transaction_is_stale_only_if_all_its_operations_are_serializable_reads():
@@ -88,3 +89,15 @@ def test_a_transaction_that_has_written_is_never_reported_as_compacted():
     assert rules.reads_before(3, kv.TxnRequest(success=[old]), response)
     assert not rules.reads_before(2, kv.TxnRequest(success=[old]), response)
     assert not rules.reads_before(3, kv.TxnRequest(success=[old, put]), response)
+
+
+@pytest.mark.parametrize(
+    ("write", "key"),
+    [
+        (kv.PutRequest(b"/orders/17"), b"/orders/17"),
+        (kv.PutRequest(b"/orders/17/count"), None),
+        (kv.DeleteRangeRequest(b"/orders/17"), None),
+    ],
+)
+def test_a_pattern_narrows_the_writes_that_a_fault_waits_for(write, key):
+    assert rules.written_key(rules.Aim(b"/orders", re.compile(b"put /orders/[^/]*")), write) == key

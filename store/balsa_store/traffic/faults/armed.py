@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, ClassVar
@@ -34,6 +35,9 @@ class ArmedFault:
         self.fault = fault
         self.kind = fault.kind
         self.prefix = fault.key.encode()
+        self.aim = rules.Aim(
+            self.prefix, re.compile(fault.pattern.encode("latin-1")) if fault.pattern else None
+        )
         self.journal = journal
         self.service = service
         self.traffic = traffic

@@ -28,7 +28,7 @@ class LoseReply(ArmedFault, kind=LOSE_REPLY):
 
     async def answer(self, exchange: Exchange, response: Any) -> Any:
         connection = exchange.connection
-        key = rules.changed_key(self.prefix, exchange.request, response)
+        key = rules.changed_key(self.aim, exchange.request, response)
         if key is not None and not connection.is_closing() and not self.triggers() and self.trigger():
             exchange.fault = self.kind
             gate.reset(connection)
@@ -74,15 +74,19 @@ class ClientDrop(ArmedFault, kind=CLIENT_DROP):
 
     has_gate = True
 
+    @property
+    def _waits_for_a_write(self) -> bool:
+        return any(self.aim)
+
     @cached_property
     def _ending(self) -> asyncio.Event:
         return asyncio.Event()
 
     def delays(self, connection: ClientConnection) -> Delays:
-        return Delays(SILENT, SILENT) if not self.prefix or self.triggers() else Delays()
+        return Delays(SILENT, SILENT) if not self._waits_for_a_write or self.triggers() else Delays()
 
     async def before_request(self, exchange: Exchange) -> None:
-        if self.prefix and (key := rules.written_key(self.prefix, exchange.request)) is not None:
+        if self._waits_for_a_write and (key := rules.written_key(self.aim, exchange.request)) is not None:
             if not self.triggers():
                 self.trigger()
             exchange.fault = self.kind

@@ -2,12 +2,32 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
+from typing import NamedTuple
 
 from balsa_base.program.client_faults import ALL, PID, POD, PROGRAM, USER
 from balsa_store.client.request_record import Client
 from balsa_store.mvcc import messages as kv
 from balsa_store.mvcc.index import TO_THE_END
+
+
+class Aim(NamedTuple):
+    """The writes that a fault waits for."""
+
+    prefix: bytes
+    pattern: re.Pattern[bytes] | None = None
+
+    def key_of(self, step: object) -> bytes | None:
+        """Return the key of a put or a deletion that is such a write."""
+        match step:
+            case kv.PutRequest(key=key) if key.startswith(self.prefix):
+                described = b"put " + key
+            case kv.DeleteRangeRequest(key=key, range_end=end) if overlaps(self.prefix, key, end):
+                described = b"delete " + key
+            case _:
+                return None
+        return key if self.pattern is None or self.pattern.fullmatch(described) else None
 
 
 def selects(selectors: Collection[str], client: Client) -> bool:
@@ -56,21 +76,15 @@ def _possible_steps(request: object) -> Iterator[object]:
 
 def concerns(prefix: bytes, request: object) -> bool:
     """Tell whether a request may read, compare or change a key below a prefix."""
-    return written_key(prefix, request) is not None or any(
+    return written_key(Aim(prefix), request) is not None or any(
         isinstance(step, kv.RangeRequest | kv.Compare) and overlaps(prefix, step.key, step.range_end)
         for step in _possible_steps(request)
     )
 
 
-def written_key(prefix: bytes, request: object) -> bytes | None:
-    """Return the key of a put or a deletion by which a request may change the store below a prefix, if any."""
-    for step in _possible_steps(request):
-        match step:
-            case kv.PutRequest(key=key) if key.startswith(prefix):
-                return key
-            case kv.DeleteRangeRequest(key=key, range_end=end) if overlaps(prefix, key, end):
-                return key
-    return None
+def written_key(aim: Aim, request: object) -> bytes | None:
+    """Return the key of a put or a deletion by which a request may change the store, if it is aimed at."""
+    return next((key for step in _possible_steps(request) if (key := aim.key_of(step)) is not None), None)
 
 
 def executed(request: object, response: object) -> Iterator[tuple[object, object]]:
@@ -84,15 +98,14 @@ def executed(request: object, response: object) -> Iterator[tuple[object, object
         yield request, response
 
 
-def changed_key(prefix: bytes, request: object, response: object) -> bytes | None:
-    """Return the key of a put or a deletion by which a request has changed the store below a prefix, if any."""
-    for step in executed(request, response):
-        match step:
-            case kv.PutRequest(key=key), kv.PutResponse() if key.startswith(prefix):
+def changed_key(aim: Aim, request: object, response: object) -> bytes | None:
+    """Return the key of a put or a deletion by which a request has changed the store, if it is aimed at."""
+    for step, answer in executed(request, response):
+        match answer:
+            case kv.DeleteRangeResponse(deleted=0):
+                pass
+            case kv.PutResponse() | kv.DeleteRangeResponse() if (key := aim.key_of(step)) is not None:
                 return key
-            case kv.DeleteRangeRequest(key=key, range_end=end), kv.DeleteRangeResponse(deleted=count):
-                if count and overlaps(prefix, key, end):
-                    return key
     return None
 
 

@@ -1,10 +1,14 @@
 """Small programs for a `Rehearsal`, each with one habit, with or without its usual bug."""
 
+# ruff: noqa: ASYNC110 - these programs poll, as real ones do
 import asyncio
 from contextlib import suppress
+from itertools import count
 
 from balsa_store.client import Compacted, StoreError
 from balsa_store.client.types import Compare, Op
+
+_numbers = count(1)
 
 
 class Service:
@@ -359,3 +363,201 @@ class FailsItsCommand(Service):
 class FailsToSeed(Service):
     async def before(self):
         return 5
+
+
+class CountsBehindALongerKey(RetriesAnIncrement):
+    async def command(self):
+        with suppress(StoreError):
+            await self.store.put(b"/orders/%d" % next(_numbers), b"new")
+        return await super().command()
+
+
+class CountsForEachOrder(RetriesAnIncrement):
+    async def command(self):
+        base = b"/orders/%d/" % next(_numbers)
+        with suppress(StoreError):
+            await self.store.put(base + b"item", b"x")
+        self.key = base + b"count"
+        return await super().command()
+
+
+class RetriesLater(Service):
+    async def command(self):
+        try:
+            await self.step()
+        except StoreError:
+            self.retry = asyncio.create_task(self.step(after_s=3))
+        return ""
+
+    async def step(self, after_s=0):
+        await asyncio.sleep(after_s)
+        await self.store.put(b"/orders", b"%d" % (await self.number(b"/orders") + 1))
+
+
+class RedoesAJobAfterItsRestart(Service):
+    async def main(self):
+        while True:
+            for job in (await self.store.range(b"/jobs/", b"/jobs0")).kvs:
+                await self.store.put(b"/total", b"%d" % (await self.number(b"/total") + 1))
+                await self.store.delete_range(job.key)
+            await asyncio.sleep(0.1)
+
+    async def command(self):
+        await self.store.put(b"/jobs/%d" % next(_numbers), b"x")
+        await asyncio.sleep(0.5)
+        return ""
+
+
+class EnqueuesWithAFreshValue(Service):
+    async def command(self):
+        for _ in range(2):
+            with suppress(StoreError):
+                await self.store.put(b"/jobs/%d" % next(_numbers), b"%d" % next(_numbers))
+                break
+        return ""
+
+
+class HasTwoWatches(Cache):
+    """The first of its two parts ignores a compaction."""
+
+    keys = (b"/v1/users/", b"/v1/users0")
+    other_keys = (b"/v1/routes/", b"/v1/routes0")
+
+    async def main(self):
+        other = Cache(self.store, self.replica)
+        other.keys = self.other_keys
+        await asyncio.gather(IgnoresACompaction.main(self), other.main())
+
+    async def command(self):
+        for prefix, _ in (self.keys, self.other_keys):
+            await self.store.put(prefix + b"a", b"1")
+        return ""
+
+
+class HasTwoWatchesOfOneRange(HasTwoWatches):
+    other_keys = HasTwoWatches.keys
+
+
+class CountsItsKeys(WatchesWithoutARevision):
+    async def main(self):
+        await asyncio.gather(super().main(), self.count())
+
+    async def count(self):
+        while True:
+            await asyncio.sleep(0.5)
+            await self.store.range(*self.keys, count_only=True)
+
+
+class DeletesAsTheLeader(Reports):
+    async def write(self):
+        await self.store.delete_range(b"/old/", b"/old0")
+
+
+class WatchesAsTheLeader(Reports):
+    watching = None
+
+    async def before(self):
+        await self.store.put(b"/jobs/first", b"x")
+
+    async def tick(self):
+        if self.elected and self.watching is None:
+            self.watching = asyncio.create_task(self.watch())
+
+    async def watch(self):
+        with suppress(StoreError):
+            async for _ in self.store.watch(b"/jobs/", b"/jobs0"):
+                pass
+
+
+class WaitsForARelease(Service):
+    """Its command takes a lock that is released a moment later, and waits for that release."""
+
+    async def before(self):
+        await self.store.put(b"/config", b"1")
+
+    async def command(self):
+        await self.store.put(b"/lock", b"other")
+        release = asyncio.create_task(self.release())
+        held = await self.store.range(b"/lock")
+        await asyncio.sleep(0.001)
+        watch = self.store.watch(b"/lock", start_revision=self.first_revision(held))
+        try:
+            async for response in watch:
+                if response.events:
+                    return ""
+        finally:
+            await watch.close()
+            await release
+
+    async def release(self):
+        await asyncio.sleep(0.5)
+        await self.store.delete_range(b"/lock")
+
+    def first_revision(self, held):
+        return held.revision + 1
+
+
+class MissesARelease(WaitsForARelease):
+    def first_revision(self, held):
+        return 0
+
+
+class Contends(Service):
+    """It campaigns by etcd's recipe."""
+
+    async def main(self):
+        while True:
+            with suppress(StoreError):
+                lease = (await self.store.lease_grant(2)).id
+                campaign = asyncio.create_task(self.campaign(lease))
+                try:
+                    while await self.store.lease_keep_alive(lease):
+                        await asyncio.sleep(0.5)
+                finally:
+                    await self.end(campaign)
+
+    async def campaign(self, lease):
+        own = (await self.store.put(b"/election/%x" % lease, b"me", lease)).revision
+        while any(
+            kv.create_revision < own for kv in (await self.store.range(b"/election/", b"/election0")).kvs
+        ):
+            await asyncio.sleep(0.3)
+
+    async def end(self, campaign):
+        campaign.cancel()
+        await asyncio.gather(campaign, return_exceptions=True)
+
+
+class OverlooksItsExpiryWhileItWaits(Contends):
+    async def end(self, campaign):
+        if campaign.done() or asyncio.current_task().cancelling():
+            await super().end(campaign)
+        else:
+            await campaign
+            await asyncio.Event().wait()
+
+
+class BeatsUnderItsOwnName(Service):
+    async def main(self):
+        name = b"node-%c" % (ord("a") + self.replica)
+        lease = (await self.store.lease_grant(2)).id
+        await self.store.put(b"/members/" + name, b"here", lease)
+        while await self.store.lease_keep_alive(lease):
+            await self.store.put(b"/seen/" + name, b"now")
+            await asyncio.sleep(0.5)
+
+
+class ServesOrders(RegistersAgain):
+    """The command uses only the first instance, which registers last."""
+
+    async def register(self):
+        await asyncio.sleep(0.3 if self.replica == 1 else 0)
+        with suppress(StoreError):
+            lease = (await self.store.lease_grant(2)).id
+            await self.store.put(b"/services/%d" % self.replica, b"here", lease)
+            while await self.store.lease_keep_alive(lease):
+                await asyncio.sleep(0.5)
+
+    async def command(self):
+        await self.store.put(b"/orders/%d" % next(_numbers), b"new")
+        return ""

@@ -26,7 +26,7 @@ from balsa_tools.chaos.probes import command_probe
 from balsa_tools.chaos.results.outcome import Outcome
 from tests.support.virtual_time import VirtualLoop, now
 
-_FIELDS = ("kind", "clients", "key", "delay_s", "direction", "connection")
+_FIELDS = ("kind", "clients", "key", "delay_s", "direction", "connection", "pattern")
 _identity = ContextVar("identity", default=(0, 0))  # a session and a PID
 _numbers = itertools.count(5_000_001)
 _real_wall_s = time.time

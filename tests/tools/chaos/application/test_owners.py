@@ -10,7 +10,13 @@ from tests.tools.chaos.application.script import Script
 
 @pytest.mark.parametrize(
     ("writers", "fence", "is_bug"),
-    [("1122", [], False), ("1213", [], True), ("1213", ["/lock"], False), ("123", [], False)],
+    [
+        ("1122", [], False),
+        ("1213", [], True),
+        ("1213", ["/lock"], False),
+        ("1213", ["/report"], False),
+        ("123", [], False),
+    ],
 )
 def test_a_duty_that_returns_to_its_former_owner(writers, fence, is_bug):
     def tick():

@@ -5,7 +5,6 @@ from itertools import count
 import pytest
 
 from balsa_tools.chaos.application import retries, trace
-from balsa_tools.chaos.application.habits import shape
 from balsa_tools.chaos.results.verdicts import FAILED, HELD, UNPROVEN
 from tests.tools.chaos.application.script import Script
 
@@ -148,12 +147,12 @@ def test_an_item_that_is_stored_under_a_second_key(failure, result):
         (["/jobs/17", "/jobs/18"], "/jobs/*", "/jobs/"),
         (["/v1/job-17", "/v1/job-3f"], "/v1/job-*", "/v1/job-"),
         (["/app2/jobs/1", "/app2/jobs/2"], "/*/jobs/*", "/app2/jobs/"),
-        (["/users/7/name", "/users/81/name"], "/users/*/*", "/users/"),
+        (["/users/7/name", "/users/81/name"], "/users/*/name", "/users/"),
         (["order:1", "order:2"], "order:*", "order:"),
     ],
 )
 def test_keys_that_differ_in_an_identifier_form_a_family(names, family, prefix):
     script, remaining = Script(), iter(["/first", *names])
     habits = script.habits(lambda: script.put(next(remaining), "x"))
-    assert {shape(name.encode()) for name in names} == set(habits.families) == {family.encode()}
+    assert set(habits.families) == {family.encode()}
     assert habits.prefix(family.encode()) == prefix.encode()

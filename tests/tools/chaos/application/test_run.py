@@ -78,6 +78,24 @@ def results(outcome):
             "client-cut at the start",
             "without its watch on /settings/",
         ),
+        (p.CountsBehindALongerKey, "lose-reply", "lose-reply /orders", "once more than in any run"),
+        (p.CountsForEachOrder, "lose-reply", "lose-reply /orders/*/count", "once more than in any run"),
+        (p.RetriesLater, "lose-reply tolerate=5s", "lose-reply /orders", "once more than in any run"),
+        (
+            p.RedoesAJobAfterItsRestart,
+            "lose-reply key=/total",
+            "lose-reply /total",
+            "once more than in any run",
+        ),
+        (p.HasTwoWatches, RESET, "compact-watch /v1/users/", "neither listed nor watched"),
+        (p.CountsItsKeys, "delay-watch", "delay-watch /settings/", "so it missed the change"),
+        (
+            p.DeletesAsTheLeader,
+            "expire-lease",
+            "expire-lease /leader",
+            "its deletion of /old/ was still applied",
+        ),
+        (p.MissesARelease, "delay-watch", "delay-watch /lock", "so it missed the change of /lock"),
     ],
     ids=by_name,
 )
@@ -113,6 +131,7 @@ async def test_a_bug_is_shown_with_a_fix(chaos, program, fault, label, evidence)
         (p.IsSealedAtItsStart, [BLIP], ["client-cut"]),
         (p.RegistersAgain, ["expire-lease"], ["expire-lease /services/web"]),
         (p.Leads, ["expire-lease"], ["expire-lease /leader"]),
+        (p.WaitsForARelease, ["delay-watch", "compact-watch"], ["delay-watch /lock", "compact-watch /lock"]),
         (p.FencesItsResult, ["expire-lease"], ["expire-lease /claim"]),
     ],
     ids=by_name,
@@ -160,6 +179,55 @@ async def test_a_program_that_waits_for_a_lagging_member_is_not_blamed(chaos):
 async def test_a_claim_is_not_judged_by_the_expiry_of_another_claim(chaos):
     outcome = await chaos.test(p.HasTwoBinaryClaims, "expire-lease")
     assert results(outcome) == {r"expire-lease /claim\x01": "held", r"expire-lease /claim\x02": "unproven"}
+
+
+@pytest.mark.parametrize(
+    ("program", "fault", "replicas", "label", "result", "words"),
+    [
+        (p.EnqueuesWithAFreshValue, "lose-reply", "1", "lose-reply /jobs/*", "unproven", "one more key"),
+        (p.HasTwoWatchesOfOneRange, RESET, "1", "compact-watch /v1/users/", "unproven", "1 of its 2 watches"),
+        (p.WatchesAsTheLeader, OPEN, "2", "compact-watch /jobs/ connection=open", "failed", "was cancelled"),
+        (
+            p.Contends,
+            "instance-kill",
+            "3",
+            "instance-kill",
+            "held",
+            "the next contender in /election/ took over",
+        ),
+        (p.Contends, "expire-lease", "3", "expire-lease /election/* of a standby", "held", "its turn came"),
+        (
+            p.OverlooksItsExpiryWhileItWaits,
+            "expire-lease",
+            "3",
+            "expire-lease /election/* of a standby",
+            "failed",
+            "was gone",
+        ),
+        (
+            p.BeatsUnderItsOwnName,
+            "instance-kill",
+            "2",
+            "instance-kill",
+            "unproven",
+            "nobody had taken over /seen/",
+        ),
+        (p.ServesOrders, "expire-lease", "2", "expire-lease /services/*", "held", "none of the writes"),
+    ],
+    ids=by_name,
+)
+async def test_a_verdict_goes_as_far_as_its_evidence(chaos, program, fault, replicas, label, result, words):
+    verdict = by_label(await chaos.test(program, fault, replicas=replicas))[label]
+    assert verdict.result == result, chaos.output
+    assert words in verdict.text
+
+
+async def test_a_named_fault_that_finds_no_aim_proves_nothing(chaos):
+    outcome = await chaos.test(p.Cache, BLIP, "lose-reply key=/typo")
+    assert [(verdict.fault, verdict.result) for verdict in outcome.verdicts] == [
+        ("lose-reply", "unproven"),
+        ("client-cut", "held"),
+    ]
 
 
 async def test_the_time_of_a_takeover_is_reported(chaos):

@@ -11,20 +11,30 @@ The input ends when Balsa closes it or dies, even by a SIGKILL. The keeper then 
 
 import json
 import os
+import select
 import signal
-import sys
 from contextlib import suppress
+from typing import Any
 
 from balsa_base.program import process_table
 from balsa_node import linux
 
+_STDIN = 0
 _STDOUT = 1
 _STDERR = 2
+_READ_BYTES = 65536
 
 
 class _Keeper:
     def __init__(self) -> None:
         self._shell: int | None = None
+
+    def obey(self, order: dict[str, Any] | None) -> None:
+        if order is None:
+            self.kill()
+            _answer(None)
+        else:
+            self.start(**order)
 
     def start(self, command: str, environment: dict[str, str]) -> None:
         self._shell = os.posix_spawn(
@@ -32,11 +42,10 @@ class _Keeper:
             ["/bin/sh", "-c", command],
             environment,
             file_actions=[
-                (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
+                (os.POSIX_SPAWN_OPEN, _STDIN, os.devnull, os.O_RDONLY, 0),
                 (os.POSIX_SPAWN_DUP2, _STDERR, _STDOUT),
             ],
             setpgroup=0,  # A script's `kill 0` must not reach the keeper.
-            setsigmask=(),
             setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
         )
 
@@ -44,7 +53,7 @@ class _Keeper:
         self._shell = None
         process_table.kill_descendants(os.getpid())
 
-    def reap(self, *_: object) -> None:
+    def reap(self) -> None:
         with suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == self._shell:
@@ -54,17 +63,23 @@ class _Keeper:
 def main() -> None:
     linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
     keeper = _Keeper()
-    signal.signal(signal.SIGCHLD, keeper.reap)
+    # A handler alone would miss a signal that comes just before the wait begins.
+    woken, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+    signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
+    signal.signal(signal.SIGCHLD, lambda *_: None)
+    unread = b""
     try:
-        for line in sys.stdin:
-            # A shell that ends at once must not be reaped before its PID is known.
-            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
-            if (order := json.loads(line)) is None:
-                keeper.kill()
-                _answer(None)
-            else:
-                keeper.start(**order)
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
+        while True:
+            ready = select.select([_STDIN, woken], [], [])[0]
+            if woken in ready:
+                os.read(woken, _READ_BYTES)
+                keeper.reap()
+            if _STDIN in ready:
+                if not (received := os.read(_STDIN, _READ_BYTES)):
+                    return
+                *lines, unread = (unread + received).split(b"\n")
+                for line in lines:
+                    keeper.obey(json.loads(line))
     finally:
         keeper.kill()
 

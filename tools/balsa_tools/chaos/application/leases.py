@@ -44,6 +44,11 @@ class Holding(NamedTuple):
     def session(self) -> int:
         return self.request.client.session
 
+    @property
+    def is_contender(self) -> bool:
+        """Tell whether the key is named as in etcd's recipe for locks and elections."""
+        return self.change.key.endswith(b"/%x" % self.change.lease)
+
 
 def holdings(requests: Sequence[Request], history: History) -> list[Holding]:
     """Return the keys that these requests' leases have at present, the oldest first."""
@@ -84,7 +89,7 @@ def of_one_writer(habits: Habits) -> set[bytes]:
 
 def of_the_role(habits: Habits, without_role: Window) -> set[bytes]:
     """Return the families of keys that the program writes only while it has its role."""
-    written = {habits.family(write.key) for write in trace.writes(without_role.requests)}
+    written = {habits.family(write.name) for write in habits.writes_in(without_role.requests)}
     return {
         family
         for family, writes in habits.families.items()
@@ -108,14 +113,15 @@ def judge_role(loss: Loss, requests: Sequence[Request], habits: Habits, own: Col
     """Judge an instance's requests after its key has expired. `own` has the families that depend on the role."""
     holding, expiry, healed_s, has_successor = loss
     key = holding.change.key
-    later = [write for write in trace.writes(requests) if write.revision > expiry.revision]
+    # A deletion that finds no key has the revision of the change before it.
+    later = [write for write in habits.writes_in(requests) if write.revision >= expiry.revision]
     regained = next(
         (write for write in later if write.lease and directory(write.key) == directory(key)), None
     )
     applied = [
         write
         for write in later
-        if habits.family(write.key) in own and (regained is None or write.revision < regained.revision)
+        if habits.family(write.name) in own and (regained is None or write.revision < regained.revision)
     ]
     told = [
         request
@@ -136,7 +142,7 @@ def judge_role(loss: Loss, requests: Sequence[Request], habits: Habits, own: Col
         return bug(f"{text}, and {writing}. It writes that key only as the holder", shown_requests, FIX_ROLE)
     for write in applied:
         if has_successor or not write.compared_keys():
-            landed = f"its write of {shown(write.key)} was still applied at rev {write.revision}"
+            landed = f"its {_action(write)} was still applied at rev {write.revision}"
             fix = f"{_FENCE.format(key='the leased key')}."
             return bug(
                 f"{text}, and {landed}. It writes that key only as the holder",
@@ -144,7 +150,7 @@ def judge_role(loss: Loss, requests: Sequence[Request], habits: Habits, own: Col
                 fix,
             )
     for write in applied:
-        landed = f"its write of {shown(write.key)} passed its comparison at rev {write.revision}"
+        landed = f"its {_action(write)} passed its comparison at rev {write.revision}"
         check = "run with --replicas 2, which shows whether that comparison stops a former holder."
         return doubt(f"{text}, and {landed}", check, [*evidence, write.request])
     for request in requests:
@@ -152,6 +158,10 @@ def judge_role(loss: Loss, requests: Sequence[Request], habits: Habits, own: Col
         if is_rejected and own and request.time_s <= healed_s + _IN_FLIGHT_S:
             return passed("a comparison rejected the write that it made without its lease")
     return passed("it made no write of the holder without its lease")
+
+
+def _action(write: Write) -> str:
+    return f"{'deletion' if write.is_deletion else 'write'} of {shown(write.key)}"
 
 
 def timers_s(habits: Habits, own: Collection[bytes]) -> dict[bytes, float]:
@@ -190,6 +200,7 @@ def claims(habits: Habits) -> dict[bytes, set[bytes]]:
             other
             for other, writes in habits.families.items()
             if not writes[0].lease
+            and not writes[0].is_deletion
             and len(taken) - 1 <= len(writes) <= _MOST_WRITES_PER_CLAIM * len(taken)
             and all(
                 _is_claimed(write, taken, history) for write in writes if write.revision > taken[0].revision
@@ -218,12 +229,19 @@ def judge_claim(
     taken = [
         write for write in writes if write.lease and habits.family(write.key) == habits.family(claim.key)
     ]
-    for write in writes:
-        is_late = write.revision > expiry.revision and habits.family(write.key) in own
-        if is_late and not write.compared_keys() and not _is_claimed(write, taken, habits.history):
-            text = (
-                f"{shown(claim.key)} expired with its lease at rev {expiry.revision}, and it still wrote "
-                f"{shown(write.key)} at rev {write.revision}, when another worker could have held that claim"
-            )
-            return bug(text, [claim.request, write.request], f"{_FENCE.format(key='the claim')}.")
+    late = [
+        write
+        for write in writes
+        if write.revision > expiry.revision and habits.family(write.key) in own
+        if not _is_claimed(write, taken, habits.history) and claim.key not in write.compared_keys()
+    ]
+    for write in sorted(late, key=lambda write: bool(write.compared_keys())):
+        text = (
+            f"{shown(claim.key)} expired with its lease at rev {expiry.revision}, and it still wrote "
+            f"{shown(write.key)} at rev {write.revision}, when another worker could have held that claim"
+        )
+        if write.compared_keys():
+            check = f"unless its comparison stops a second worker, {_FENCE.format(key='the claim')}."
+            return doubt(text, check, [claim.request, write.request])
+        return bug(text, [claim.request, write.request], f"{_FENCE.format(key='the claim')}.")
     return passed("it made no unfenced write without its claim")

@@ -2,21 +2,30 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from balsa_store.client.request_record import EXPIRED, Request
 from balsa_tools.chaos.application import leases, trace, watches
-from balsa_tools.chaos.application.habits import Window, directory, generic, shape
+from balsa_tools.chaos.application.habits import Window, directory, generic
 from balsa_tools.chaos.application.judgement import bug, doubt, shown
 from balsa_tools.chaos.application.leases import MAX_TTL_S, Holding
 from balsa_tools.chaos.application.trace import History
 from balsa_tools.chaos.application.watches import Aim, View, Watch
 from balsa_tools.chaos.results.verdicts import Verdict
 
-type Chore = tuple[str, bytes]  # the kind of an operation, and the shape of its key
+type Chore = tuple[str, bytes]  # the kind of an operation, and its key without identifiers
 
-_LEAST_REPETITIONS = 3  # of a chore in the idle time
+_LEAST_SPREAD = 0.25  # The repetitions of a chore span at least this part of the idle time.
 _FIX_ROLE = "when a lease ends or its renewal fails, get a new lease and put the key again, or exit."
+
+
+class Span(NamedTuple):
+    """The time in which watches may have broken, and the last revision whose changes they must have delivered."""
+
+    since_s: float
+    history: History
+    revision: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +36,7 @@ class Role:
     count: int
     holders: int  # how many instances have one of the keys
     ttl_s: int
-    is_renewed: bool  # Otherwise the program puts its keys again.
+    renewed: int  # how many of the keys have a lease that is renewed; the program puts the others again
 
     @property
     def name(self) -> bytes:
@@ -41,11 +50,10 @@ class Role:
         """Return the keys for which the program still cares. A key outlasts its last renewal by its TTL."""
         if self.ttl_s > MAX_TTL_S:
             return self.among(holdings)
-        return [
-            holding
-            for holding in self.among(holdings)
-            if ((holding.renewed_s or 0.0) if self.is_renewed else holding.request.time_s) >= since_s
-        ]
+        own = self.among(holdings)
+        renewed = [holding for holding in own if (holding.renewed_s or 0.0) >= since_s]
+        put = [holding for holding in own if holding not in renewed and holding.request.time_s >= since_s]
+        return [*renewed, *put[: self.count - self.renewed]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +63,9 @@ class Normal:
     roles: Sequence[Role]
     chores: frozenset[Chore]  # what the program does periodically by itself
     changing: frozenset[Aim] = frozenset()  # Somebody has changed the keys of these watches.
+    ranges: Mapping[Aim, int] = field(
+        default_factory=dict
+    )  # how many watches an instance has on exactly these keys
 
     @classmethod
     def observed(
@@ -72,14 +83,30 @@ class Normal:
             if holding.renewed_s is not None or holding.change.key in put_again:
                 by_directory[directory(holding.change.key)].append(holding)
         changes = history.between(revision + 1, history.revision)
-        repeated = Counter(chores_in(idle.requests))
+        counts = [Counter(watch.range for watch in view.watches if watch.is_open) for view in views]
         return cls(
             everywhere,
             {aim: watch for aim, watch in anywhere.items() if aim not in everywhere},
             [_role(held) for held in by_directory.values()],
-            frozenset(chore for chore, count in repeated.items() if count >= _LEAST_REPETITIONS * len(views)),
+            frozenset(_periodic(idle)),
             frozenset(aim for aim, watch in everywhere.items() if View.changes_of(watch.keys, changes)),
+            {keys: min(count[keys] for count in counts if keys in count) for keys in set().union(*counts)},
         )
+
+    def holder_watches(self) -> list[Aim]:
+        """Return the watches that only some instances have, apart from those by which a standby waits."""
+        waited_for = {directory(role.name) for role in self.roles}
+        return [
+            aim
+            for aim, watch in self.some_watches.items()
+            if watch.keys.range_end or directory(aim[0]) not in waited_for
+        ]
+
+    def names(self) -> list[str]:
+        return [
+            *(f"the watch on {shown(key)}" for key, _ in (*self.watches, *self.some_watches)),
+            *(f"the leased key in {shown(directory(role.name))}/" for role in self.roles),
+        ]
 
     @property
     def ttl_s(self) -> int:
@@ -101,14 +128,23 @@ def _role(held: Sequence[Holding]) -> Role:
         len(held),
         len({holding.session for holding in held}),
         max(holding.ttl_s for holding in held),
-        all(holding.renewed_s is not None for holding in held),
+        sum(holding.renewed_s is not None for holding in held),
     )
+
+
+def _periodic(idle: Window) -> Iterator[Chore]:
+    first_s: dict[tuple[Chore, int], float] = {}
+    for request in idle.requests:
+        for chore in chores_in([request]):
+            began_s = first_s.setdefault((chore, request.client.session), request.time_s)
+            if request.time_s - began_s > _LEAST_SPREAD * idle.seconds:
+                yield chore
 
 
 def chores_in(requests: Iterable[Request]) -> Iterator[Chore]:
     for request in requests:
         yield from (
-            (step.kind, shape(step.key)) for step in request.operations if step.kind in ("get", "put")
+            (step.kind, generic(step.key)) for step in request.operations if step.kind in ("get", "put")
         )
 
 
@@ -132,32 +168,43 @@ def judge_role(
     if puts and ends:
         text = f"{shown(role.name)} was gone at rev {ends[-1]}, and it kept running without putting the key again"
     # With etcd's recipe for locks, a contender learns that its key is gone only when the keys before it are.
-    is_queue = all(holding.change.key.endswith(b"/%x" % holding.change.lease) for holding in kept)
-    if is_queue and held_since(kept, history, revision):
+    is_queue = all(holding.is_contender for holding in kept)
+    lost = (history.at(change.key, change.revision - 1) for change in gone if directory(change.key) == own)
+    last_place = max((put.revision for put in lost if put), default=0)
+    if is_queue and any(holding.change.revision < last_place for holding in kept):
         return doubt(text, "let a contender that waits for a lock also watch its own lease.", evidence)
     return bug(text, evidence, _FIX_ROLE)
 
 
 def judge_watches(
-    usual: Watch, view: View, history: History, since_s: float, revision: int, *, needs_change: bool
+    expected: Normal, aim: Aim, view: View, others: Sequence[View], span: Span, *, needs_change: bool
 ) -> list[Verdict]:
-    """Judge an instance's watches of an aim that have broken since `since_s`, with the changes up to `revision`."""
-    own = view.of(usual.aim)
-    broken: dict[tuple[bytes, bytes], Watch] = {}
+    """Judge an instance's watches of an aim. `others` are the other instances."""
+    own = view.of(aim)
+    open_ranges = Counter(watch.range for watch in own if watch.is_open)
+    elsewhere = {watch.range for other in others for watch in other.of(aim) if watch.is_open}
+    broken: dict[Aim, list[Watch]] = defaultdict(list)
     for watch in own:
-        if watch.has_broken_since(since_s):
-            broken.setdefault((watch.keys.key, watch.keys.range_end), watch)
-    # A watch on a key such as /sessions/17 may have been replaced by one on /sessions/18.
-    known = {watch.keys.key for watch in own if watch.creation.time_s < since_s}
-    has_moved = any(watch.is_open and watch.keys.key not in known for watch in own)
-    judgements = [
-        watches.judge_break(watch, view, history, revision, needs_change=needs_change)
-        for watch in broken.values()
-        if view.open_on(watch.keys) or not has_moved
-    ]
-    if not judgements and not any(watch.is_open for watch in own) and not view.open_on(usual.keys):
+        if watch.has_broken_since(span.since_s):
+            broken[watch.range].append(watch)
+    verdicts = []
+    for keys, (first, *_) in broken.items():
+        # A watch on a key such as /sessions/17 may have given way to one on /sessions/18, or to another instance's.
+        may_move = keys != aim and (keys in elsewhere or keys not in expected.ranges)
+        if may_move and open_ranges and keys not in open_ranges:
+            continue
+        verdicts.append(
+            watches.judge_break(first, view, span.history, span.revision, needs_change=needs_change)
+        )
+        if 0 < open_ranges[keys] < expected.ranges.get(keys, 0):
+            text = (
+                f"it has {open_ranges[keys]} of its {expected.ranges[keys]} watches on {shown(keys[0])} again"
+            )
+            check = "let the command check that every part of the program notices a change."
+            verdicts.append(doubt(text, check, [watch.end for watch in broken[keys][:2] if watch.end]))
+    if not verdicts and not open_ranges:
         evidence = [request for watch in own[-1:] for request in (watch.creation, watch.end) if request]
         evidence += [read.request for read in view.reads[-1:] if not own]
-        text = f"it kept running without its watch on {shown(usual.aim[0])}"
+        text = f"it kept running without its watch on {shown(aim[0])}"
         return [bug(text, evidence, "if a watch ends or cannot be created, create it again, or exit.")]
-    return judgements
+    return verdicts

@@ -15,11 +15,15 @@ from balsa_tools.chaos.application.options import REPLICA_VARIABLE
 from balsa_tools.chaos.application.recovery import Recovery
 from balsa_tools.chaos.application.stage import Stage
 from balsa_tools.chaos.application.watches import View
+from balsa_tools.chaos.results.verdicts import Omission
 
 _LEAST_RUNS = 2
 _MOST_RUNS = 8
 _LEAST_BASELINE_S = 3.0
-_IDLE_S = 2.5  # Writes during this time do not come from the command.
+_IDLE_S = (
+    2.5  # Writes during this time do not come from the command. It lasts at least as long as --tolerate.
+)
+_LONGEST_FIRST_RUN_S = 600.0
 _MOST_IDLE_S = 12.0
 _MOST_BASELINES = 4  # A program that is still starting is observed again.
 _SILENCE = (
@@ -39,6 +43,7 @@ class Observed:
 class Observation:
     def __init__(self, stage: Stage) -> None:
         self._stage = stage
+        self._omissions: list[Omission] = []
         self._has_short_lived_clients = False  # as a shell script has
 
     async def start(self) -> None:
@@ -60,8 +65,20 @@ class Observation:
         if stage.is_one_shot:
             return Observed(habits, habits, recovery)
         await self._control(recovery)
+        habits = habits.after_restart(
+            [request for instance in stage.instances for request in instance.requests]
+        )
         restart = Window(list(stage.instances[-1].requests), recovery.usual_start_s)
         return Observed(habits, Habits([first_start, restart], Window([], 0.0), stage.history), recovery)
+
+    def omissions(self, expected: Normal) -> list[Omission]:
+        """Return the watches and leased keys that the trials have not covered. Call this after the trials."""
+        history = self._stage.history
+        present = Normal.observed(self._views(), self._holdings(), history, history.revision, Window([], 0.0))
+        known = {*expected.names(), *(omission.what for omission in self._omissions)}
+        reason = "the program did not have it all the time while it was observed"
+        late = [Omission(name, reason, "--ready CHECK") for name in present.names() if name not in known]
+        return [*self._omissions, *late]
 
     # ---- the start
 
@@ -79,7 +96,12 @@ class Observation:
             return bool(stage.exited()) or (self._has_started() and has_passed())
 
         is_in_time = await stage.until(is_over, stage.application.start_s)
-        await stage.stop_exercising()
+        # The command has no time limit until it has passed once, and may be waiting for a program that has failed.
+        if not stage.exited() and all(instance.requests for instance in stage.instances):
+            await stage.until(
+                lambda: stage.runs or stage.exited() or not stage.has_command, _LONGEST_FIRST_RUN_S
+            )
+        await (stage.stop_exercising() if has_passed() else stage.abort_exercising())
         await stage.refresh()
         self._require_running()
         for instance in stage.instances:
@@ -90,9 +112,8 @@ class Observation:
                 hint = f" The command fails too: {failure}." if failure else ""
                 raise self._error(f"{_SILENCE}{hint}", [instance])
         if not has_passed():
-            raise self._error(
-                f"The command fails without a fault: {stage.runs[-1].failure}.", stage.instances
-            )
+            failure = stage.runs[-1].failure if stage.runs else "it does not end"
+            raise self._error(f"The command fails without a fault: {failure}.", stage.instances)
         if not is_in_time and not self._has_started():
             halfway_s = began_s + stage.application.start_s / 2
             if silent := [
@@ -153,7 +174,7 @@ class Observation:
             self._require_running()
             if runs[-1].failure:
                 raise self._error(f"The command fails without a fault: {runs[-1].failure}.", stage.instances)
-        idle = await stage.idle(0.0 if stage.is_one_shot else _IDLE_S)
+        idle = await stage.idle(0.0 if stage.is_one_shot else max(_IDLE_S, stage.application.patience_s))
         while not stage.is_one_shot and self._needs_more_time(Habits(runs, idle, stage.history), revision):
             idle = idle.followed_by(await stage.idle(_IDLE_S))
             self._require_running()
@@ -191,7 +212,11 @@ class Observation:
         began_s = time.time()
         await recovery.restart()
         if not recovery.is_well:
-            recovery.normal = self._still_present(recovery.normal, began_s)
+            at_first = recovery.normal
+            recovery.normal = self._still_present(at_first, began_s)
+            reason = "the program did not have it again after a restart without a fault"
+            lost = [name for name in at_first.names() if name not in recovery.normal.names()]
+            self._omissions += (Omission(name, reason) for name in lost)
             began_s = time.time()
             judgement = await recovery.restart()
             if not recovery.is_well:

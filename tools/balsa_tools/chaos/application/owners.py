@@ -25,13 +25,13 @@ _FIX = (
 def judge_overlap(requests: Sequence[Request], habits: Habits, duties: Collection[bytes]) -> Verdict | None:
     """Return a bug if a duty has gone back and forth during one change of the instances."""
     by_family = defaultdict(list)
-    for write in trace.writes(requests):
-        if (family := habits.family(write.key)) in duties:
+    for write in habits.writes_in(requests):
+        if (family := habits.family(write.name)) in duties:
             by_family[family].append(write)
     for family, writes in by_family.items():
         turns = [list(turn) for _, turn in groupby(writes, key=lambda write: write.session)]
         for before, between, after in zip(turns, turns[1:], turns[2:], strict=False):
-            if before[0].session == after[0].session and not after[0].is_fenced:
+            if before[0].session == after[0].session and not after[0].compared_keys():
                 text = (
                     f"{shown(family)} had two owners: {between[0].request.client} took it over at rev "
                     f"{between[0].revision}, and {after[0].request.client} still wrote it at rev "

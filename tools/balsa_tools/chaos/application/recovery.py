@@ -8,6 +8,7 @@ import asyncio
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import product
 
 from balsa_launcher.wording import counted, some
 from balsa_store.client.request_record import Operation, Request
@@ -58,6 +59,12 @@ class Recovery:
 
     def view(self, instance: Instance) -> View:
         return View(instance.requests, self._stage.faults.silences)
+
+    def drop_released_roles(self) -> None:
+        """Stop expecting the leased keys that the program has given up while no fault was in force."""
+        held = self.holdings()
+        roles = [role for role in self.normal.roles if role.among(held) or role.renewed < role.count]
+        self.normal = replace(self.normal, roles=roles)
 
     def holdings(self, instances: Sequence[Instance] = ()) -> list[leases.Holding]:
         """Return the keys of the program's roles that these instances hold, or that any does."""
@@ -123,7 +130,7 @@ class Recovery:
         while True:
             stage.start_exercising()
             has_exited_before = bool(self._exits)
-            if self._restart_exited() and not has_exited_before:
+            if self.restart_exited() and not has_exited_before:
                 deadline_s = max(deadline_s, time.time() + self.start_s)
                 last_deadline_s = deadline_s + self.normal.ttl_s
             if roles := list(self._judge_roles(since_s)):  # Its other work may depend on them.
@@ -136,8 +143,9 @@ class Recovery:
             is_late = time.time() > deadline_s
             if is_late and any(trouble.is_bug for trouble in troubles):
                 await stage.stop_exercising()
-                starts = list(self._judge_starts())
-                return starts[0] if starts else worst(troubles)
+                # A program that exits again and again may happen to be starting right now.
+                is_restless = len(self._exits) > len(stage.instances) or stage.exited()
+                return self._restless() if is_restless and not stage.is_one_shot else worst(troubles)
             if (is_late or not troubles) and (run := self._last_run(since_s)) is not None:
                 if run.failure is None:
                     if verdict := await self._confirm(troubles, since_s, revision, touched=touched):
@@ -193,7 +201,8 @@ class Recovery:
 
     # ---- what is not as it should be
 
-    def _restart_exited(self) -> bool:
+    def restart_exited(self) -> bool:
+        """Start the instances again that have exited, and tell whether there were any."""
         exited = [] if self._stage.is_one_shot else self._stage.exited()
         due = [instance for instance in exited if time.time() > instance.started_s + _RESTART_PAUSE_S]
         for instance in due:
@@ -205,19 +214,17 @@ class Recovery:
         if self._stage.is_one_shot:
             return
         for instance in self._stage.instances:
-            # A program that exits again and again may happen to be starting right now.
-            is_restless = (
-                len(self._exits) > len(self._stage.instances) and time.time() < instance.started_s + 2
-            )
-            if instance.program.status is not None or is_restless:
-                status = self._exits[-1] if instance.program.status is None else instance.program.status
-                exits = counted(max(len(self._exits), 1), "time")
-                text = f"it exited {exits} ({ending(status)}), and did not stay up"
-                yield bug(text, instance.requests[-3:], "let a new start cope with what the fault has left.")
+            if instance.program.status is not None:
+                yield self._restless()
             elif instance.obstacle is not None:
                 yield doubt(
                     f"after its start, {instance.obstacle}", "let that command pass after every start."
                 )
+
+    def _restless(self) -> Verdict:
+        statuses = [*self._exits, *(instance.program.status or 0 for instance in self._stage.exited())]
+        text = f"it exited {counted(len(statuses), 'time')} ({ending(statuses[-1])}), and did not recover"
+        return bug(text, self._stage.requests[-3:], "let a new start cope with what the fault has left.")
 
     def _judge_roles(self, since_s: float) -> Iterator[Verdict]:
         requests = self._requests(())
@@ -230,11 +237,22 @@ class Recovery:
     def _judge_watches(self, revision: int, needs_change: bool) -> Iterator[Verdict]:
         history = self._stage.history
         views = [self.view(instance) for instance in self._stage.instances]
-        for usual in self.normal.watches.values():
-            for view in views:
-                yield from normal.judge_watches(
-                    usual, view, history, self._began_s, revision, needs_change=needs_change
-                )
+        span = normal.Span(self._began_s, history, revision)
+        for aim, view in product(self.normal.watches, views):
+            others = [other for other in views if other is not view]
+            yield from normal.judge_watches(self.normal, aim, view, others, span, needs_change=needs_change)
+        for aim, (instance, view) in product(
+            self.normal.holder_watches(), zip(self._stage.instances, views, strict=True)
+        ):
+            held = self.holdings([instance])
+            # An instance that has lost its role rightly gives up that role's watches.
+            has_role = held and normal.held_since(held, history, self._began_revision) == held
+            if has_role and any(watch.has_broken_since(self._began_s) for watch in view.of(aim)):
+                others = [other for other in views if other is not view]
+                if not any(watch.is_open for other in others for watch in other.of(aim)):
+                    yield from normal.judge_watches(
+                        self.normal, aim, view, others, span, needs_change=needs_change
+                    )
         for aim, usual in self.normal.some_watches.items():
             if not any(watch.is_open for view in views for watch in view.of(aim)):
                 text = f"no instance watches {shown(aim[0])} any more"

@@ -26,6 +26,7 @@ _FIX_STEP = (
     "an error does not mean that a write was not applied. Give each operation an ID, and store the ID in the "
     "same transaction, on the condition that it does not exist yet."
 )
+_CHECK_DUPLICATES = "let the command check that each item is stored and handled only once."
 _FIX_KEY = "choose the key once, before the first attempt, and write it only if it does not exist yet."
 
 
@@ -51,6 +52,9 @@ def judge(lost: Write, window: Window, habits: Habits) -> Verdict:
         return _judge_second_key(lost, same_value[0], window, habits)
     if again := [write for write in later if write.key == lost.key and habits.modifies(family)]:
         return _judge_second_step(lost, again, window, habits, is_surplus=is_surplus)
+    if is_surplus and not lost.lease and (others := [write for write in later if write.key != lost.key]):
+        text = f"{_lost(lost)}, and it wrote one more key than in any run without the fault"
+        return doubt(text, _CHECK_DUPLICATES, [lost.request, others[0].request])
     if window.failure is None:
         return passed("it did not apply the same step a second time")
     if is_surplus and later:
@@ -68,7 +72,7 @@ def _judge_second_key(lost: Write, again: Write, window: Window, habits: Habits)
     if window.failure is not None:
         return bug(f"{text}; the command failed ({window.failure})", requests, _FIX_KEY)
     # Consumers may recognize a duplicate by its value, and a program may remove one.
-    return doubt(text, "let the command check that each item is stored and handled only once.", requests)
+    return doubt(text, _CHECK_DUPLICATES, requests)
 
 
 def _judge_second_step(

@@ -13,7 +13,7 @@ from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import StoreError
 from balsa_tools.chaos.application import trials
 from balsa_tools.chaos.application.instance import run_once
-from balsa_tools.chaos.application.judgement import worst
+from balsa_tools.chaos.application.judgement import doubt, worst
 from balsa_tools.chaos.application.launching import Launcher
 from balsa_tools.chaos.application.observation import Observation
 from balsa_tools.chaos.application.options import Application
@@ -42,7 +42,7 @@ async def run(
             store = await stack.enter_async_context(StoreAccess.of(cluster.home, cluster.spec).client())
             launcher = Launcher(cluster, application, variables, stack)
             stage = Stage(cluster, store, application, launcher.command(), launcher.instance)
-            stack.callback(stage.close)
+            stack.push_async_callback(stage.abort_exercising)
             followers = [
                 tasks.create_task(stage.recording.follow_history()),
                 tasks.create_task(stage.follow_record()),
@@ -84,6 +84,15 @@ class _Run:
             raise ClusterError(
                 "No fault found anything to strike. Give a command that exercises the program after --."
             )
+        for choice in stage.application.named:
+            if all(trial.choice is not choice for trial in planned):
+                unaimed = doubt(
+                    "it found nothing to strike", "give a command that shows the habit which it tests."
+                )
+                now_s = time.time()
+                self._say(
+                    terminal.trial(outcome.add_trial(replace(unaimed, fault=choice.kind), now_s, now_s))
+                )
         try:
             while planned:
                 await self._try_unless_pointless(subject, planned[0])
@@ -92,6 +101,7 @@ class _Run:
             outcome.not_tested += (
                 Omission(trial.label, "the run ended early", _flag(trial)) for trial in planned
             )
+        outcome.not_tested += observation.omissions(self._recovery.normal)
         if all(verdict.result == UNPROVEN for verdict in outcome.verdicts):
             raise ClusterError("No fault has shown whether the program is right.")
 
@@ -113,6 +123,7 @@ class _Run:
         recovery = self._recovery
         outcome = self._outcome
         stage.begin_trial()
+        recovery.drop_released_roles()
         recovery.begin()
         began_s = time.time()
         judgement = await trial.run()

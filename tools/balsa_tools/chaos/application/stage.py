@@ -102,6 +102,7 @@ class Stage:
             await asyncio.sleep(POLL_S)
 
     async def idle(self, seconds: float) -> Window:
+        """Wait without running the command, and return the requests of that time."""
         first = len(self.requests)
         await asyncio.sleep(seconds)
         await self.refresh()
@@ -172,9 +173,12 @@ class Stage:
             is_over.set()
             await task
 
-    def close(self) -> None:
+    async def abort_exercising(self) -> None:
         if self._exercise is not None:
-            self._exercise[0].cancel()
+            task, _ = self._exercise
+            self._exercise = None
+            task.cancel()
+            await asyncio.wait([task])
 
     async def _repeat(self, is_over: asyncio.Event) -> None:
         began_s = time.time()

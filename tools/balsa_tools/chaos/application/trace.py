@@ -13,6 +13,7 @@ from balsa_store.client.request_record import COMPARE_FAILED, OK, Operation, Req
 MAX_VALUE_BYTES = 4096  # A longer value is kept as its hash.
 MAX_HISTORY_BYTES = 256 * 1024 * 1024
 _CHANGE_OVERHEAD_BYTES = 200
+DELETIONS = b"deletions of "
 _NO_END = b"\0"  # As the end of a range, this means all later keys.
 _REVISION = attrgetter("revision")
 
@@ -73,11 +74,17 @@ class History:
 
 
 class Write(NamedTuple):
-    """A put that the store has applied."""
+    """A put or a deletion that the store has applied."""
 
     request: Request
     key: bytes
     lease: int
+    is_deletion: bool = False
+
+    @property
+    def name(self) -> bytes:
+        """Return what it has in common with the same write in another run. Its family follows from that."""
+        return DELETIONS + self.key if self.is_deletion else self.key
 
     @property
     def revision(self) -> int:
@@ -109,6 +116,16 @@ class Read(NamedTuple):
 def writes(requests: Iterable[Request]) -> list[Write]:
     applied = [Write(request, put.key, put.lease) for request, put in _executed(requests, "put")]
     return sorted(applied, key=_REVISION)
+
+
+def writes_and_deletions(requests: Sequence[Request], history: History) -> list[Write]:
+    """Return the puts, and the deletions apart from those by which a program gives up a leased key."""
+    deletions = (
+        Write(request, step.key, 0, is_deletion=True)
+        for request, step in _executed(requests, "delete")
+        if not ((deleted := history.at(step.key, request.revision - 1)) and deleted.lease)
+    )
+    return sorted([*writes(requests), *deletions], key=_REVISION)
 
 
 def reads(requests: Iterable[Request]) -> list[Read]:
@@ -157,7 +174,7 @@ def read_before(write: Write, earlier_reads: Sequence[Read], since_s: float) -> 
     """Return the client's latest read of exactly the written key, if that read began after `since_s`."""
     for read in reversed(earlier_reads):
         is_of_key = read.operation.key == write.key and not read.operation.range_end
-        if is_of_key and since_s <= read.request.time_s < write.request.time_s:
+        if is_of_key and since_s <= read.request.time_s and read.revision < write.revision:
             return read
     return None
 

@@ -6,11 +6,12 @@ since.
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from balsa_store.client.request_record import (
     CANCELLED,
     COMPACTED,
+    GLANCE,
     OK,
     WATCH_CREATE,
     WATCH_END,
@@ -67,6 +68,10 @@ class Watch:
         return self.creation.operations[0]
 
     @property
+    def range(self) -> Aim:
+        return self.keys.key, self.keys.range_end
+
+    @property
     def aim(self) -> Aim:
         """Return what this watch has in common with the same watch of another start or instance."""
         key = generic(self.keys.key)
@@ -100,7 +105,7 @@ class View:
     """The watches and reads of one start of one instance."""
 
     def __init__(self, requests: Sequence[Request], silences: Sequence[Silence] = ()) -> None:
-        self.reads = trace.reads(requests)
+        self.reads = [read for read in trace.reads(requests) if read.operation.target != GLANCE]
         recorded = _recorded(requests)
         self.watches = [_silenced(watch, silences, recorded) for watch in recorded]
         self._latest_reads: dict[tuple[bytes, bytes], Read] = {}
@@ -163,25 +168,18 @@ def _silenced(watch: Watch, silences: Sequence[Silence], recorded: Sequence[Watc
         if not silence.concerns(watch.creation) or watch.creation.time_s > silence.to_s:
             continue
         if watch.end is None:
-            is_stopped = (
-                watch.creation.time_s <= silence.from_s if silence.is_fatal else silence.to_s == math.inf
-            )
-        else:
-            is_stopped = silence.from_s <= watch.end.time_s <= silence.to_s + _LATE_END_S
-            is_stopped = is_stopped and not silence.is_fatal and not _is_continued(watch, recorded)
-        if is_stopped:
-            last_revision = min(silence.revision, watch.end.revision if watch.end else silence.revision)
-            return replace(
-                watch, last_revision=last_revision, stopped_s=silence.from_s, is_silenced=not silence.is_fatal
-            )
+            if watch.creation.time_s <= silence.from_s if silence.is_fatal else silence.to_s == math.inf:
+                return Watch(watch.creation, None, silence.revision, silence.from_s, not silence.is_fatal)
+        elif silence.from_s <= watch.end.time_s <= silence.to_s + _LATE_END_S and not silence.is_fatal:
+            arrived = max(silence.revision, _confirmed_revision(watch, recorded))
+            return Watch(watch.creation, watch.end, min(arrived, watch.end.revision), silence.from_s, True)
     return watch
 
 
-def _is_continued(watch: Watch, recorded: Sequence[Watch]) -> bool:
-    """Tell whether a later watch has asked for the very next revision, which shows that the events arrived."""
-    assert watch.end is not None
-    following = watch.end.revision + 1
-    return any(other.keys.revision == following and other.keys.key == watch.keys.key for other in recorded)
+def _confirmed_revision(watch: Watch, recorded: Sequence[Watch]) -> int:
+    """Return the revision after which the program has continued a watch, so that it must have got that far."""
+    later = (other for other in recorded if other.creation.time_s > watch.creation.time_s)
+    return next((other.keys.revision - 1 for other in later if other.range == watch.range), 0)
 
 
 def _lists(read: Read, keys: Operation) -> bool:
@@ -216,11 +214,15 @@ def judge_break(
     assert watch.last_revision is not None
     stopped_s = watch.stopped_s
     overlapping = [other for other in view.watches if trace.overlaps(other.keys, watch.keys)]
+    # Another part of the program has had these ranges beside this watch, so they do not replace it.
+    neighbours = {other.range for other in overlapping if other.creation.time_s < stopped_s} - {watch.range}
     later = [other for other in overlapping if other.creation.time_s >= stopped_s and other is not watch]
     refused = [other for other in later if other.is_compacted or other.creation.outcome != OK]
     # A program may notice a dead connection, and replace its watch, before the member does.
     resumed = [
-        other for other in overlapping if other.is_open and other.creation.time_s >= watch.creation.time_s
+        other
+        for other in overlapping
+        if other.is_open and other.creation.time_s >= watch.creation.time_s and other.range not in neighbours
     ]
     read_since = [read for read in view.reads if read.request.time_s >= stopped_s]
     has_relisted = any(_lists(read, watch.keys) for read in read_since)
@@ -243,7 +245,9 @@ def judge_break(
             check = "let the command check that the program notices a later change."
             return doubt(f"{text}; it read the keys, but has not watched again", check, evidence)
         is_seamless = any(
-            0 < other.keys.revision <= watch.last_revision + 1 for other in later if not other.is_compacted
+            0 < other.keys.revision <= watch.last_revision + 1
+            for other in (*later, *resumed)
+            if not other.is_compacted
         )
         if needs_change and not has_relisted and not is_seamless:
             skipped = f"it went on from rev {resumed[0].first_revision} without listing the keys again"

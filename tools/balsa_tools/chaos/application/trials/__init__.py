@@ -17,6 +17,7 @@ from balsa_tools.chaos.application.trials import (
     of_members,
     of_requests,
     of_starts,
+    of_waits,
     of_watches,
 )
 from balsa_tools.chaos.application.trials.trial import Subject, Trial
@@ -27,8 +28,8 @@ type Planner = Callable[[Subject, Choice], Iterator[Trial | Omission]]
 PLANNERS: Mapping[str, Sequence[Planner]] = {
     faults.LOSE_REPLY: [of_requests.lose_reply, of_starts.lose_reply],
     faults.STALE_READ: [of_requests.stale_read, of_starts.stale_read],
-    faults.COMPACT_WATCH: [of_watches.compact_watch],
-    faults.DELAY_WATCH: [of_watches.delay_watch],
+    faults.COMPACT_WATCH: [of_watches.compact_watch, of_waits.strike],
+    faults.DELAY_WATCH: [of_watches.delay_watch, of_waits.strike],
     faults.EXPIRE_LEASE: [of_leases.expire_lease],
     faults.EXPIRE_TOKEN: [of_connections.expire_token],
     faults.CLIENT_CUT: [of_connections.outages, of_starts.cut],
@@ -40,8 +41,8 @@ PLANNERS: Mapping[str, Sequence[Planner]] = {
 _WITHOUT = {
     faults.LOSE_REPLY: "writes",
     faults.STALE_READ: "serializable reads",
-    faults.COMPACT_WATCH: "lasting watch",
-    faults.DELAY_WATCH: "list before a lasting watch",
+    faults.COMPACT_WATCH: "watch",
+    faults.DELAY_WATCH: "list before a watch",
     faults.EXPIRE_LEASE: "key whose lease it depends on",
 }
 

@@ -66,7 +66,7 @@ def expire_token(subject: Subject, choice: Choice) -> Iterator[Trial | Omission]
     # A stream that stays open does not present its token again.
     has_calls = bool(trace.reads(subject.habits.requests) or subject.habits.families)
     for connection in [choice.connection] if choice.connection else [RESET, OPEN] if has_calls else [RESET]:
-        label = EXPIRE_TOKEN if connection == RESET else f"{EXPIRE_TOKEN} connection={OPEN}"
+        label = f"{EXPIRE_TOKEN} connection={connection}"
         yield Trial(
             choice, label, "logs in", partial(_expire_token, subject, choice, connection), Phase.VARIANTS
         )

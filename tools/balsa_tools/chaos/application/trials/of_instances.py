@@ -42,6 +42,11 @@ def strike(subject: Subject, choice: Choice) -> Iterator[Trial | Omission]:
         yield Trial(
             choice, choice.kind, "has several instances", judged, Phase.REPLICAS, choice.kind != INSTANCE_ADD
         )
+        if choice.kind == INSTANCE_KILL and takeover.has_standbys(subject):
+            judged = partial(_judged, partial(_end, is_standby=True), subject, choice)
+            yield Trial(
+                choice, f"{choice.kind} of a standby", "has several instances", judged, Phase.REPLICAS
+            )
 
 
 async def _judged(run: Step, subject: Subject, choice: Choice) -> Verdict:
@@ -57,9 +62,9 @@ async def _judged(run: Step, subject: Subject, choice: Choice) -> Verdict:
     return judgement
 
 
-async def _end(subject: Subject, choice: Choice) -> Verdict:
+async def _end(subject: Subject, choice: Choice, *, is_standby: bool = False) -> Verdict:
     stage = subject.stage
-    position = await takeover.position(subject)
+    position = await takeover.position(subject, is_standby=is_standby)
     victim = position.instance
     stage.start_exercising()
     with stage.faults.noted(Fault(choice.kind)) as injection:

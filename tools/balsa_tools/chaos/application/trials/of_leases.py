@@ -4,12 +4,13 @@ import asyncio
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from balsa_base.program.client_faults import CLIENT_DROP, EXPIRE_LEASE
 from balsa_launcher.faults.kinds import Fault
 from balsa_store.client import StoreError
-from balsa_tools.chaos.application import leases, trace
+from balsa_tools.chaos.application import leases, options, trace
 from balsa_tools.chaos.application.habits import Window
 from balsa_tools.chaos.application.instance import Instance
 from balsa_tools.chaos.application.judgement import doubt, passed, shown, worst
@@ -21,6 +22,7 @@ from balsa_tools.chaos.application.trials import takeover
 from balsa_tools.chaos.application.trials.trial import (
     EXPIRY_MARGIN_S,
     REACTION_S,
+    Phase,
     Subject,
     Trial,
     first_aims,
@@ -42,7 +44,11 @@ def expire_lease(subject: Subject, choice: Choice) -> Iterator[Trial | Omission]
             yield too_long(f"{EXPIRE_LEASE} at {name}", role.ttl_s)
         else:
             run = partial(_expire_roles, subject, choice)
-            yield Trial(choice, f"{EXPIRE_LEASE} {name}", f"keeps {name} with a lease", run)
+            habit = f"keeps {name} with a lease"
+            yield Trial(choice, f"{EXPIRE_LEASE} {name}", habit, run)
+            if takeover.has_standbys(subject):
+                run = partial(_expire_standby, subject, choice)
+                yield Trial(choice, f"{EXPIRE_LEASE} {name} of a standby", habit, run, Phase.REPLICAS)
     claims = leases.claims(habits)
     chosen, omissions = first_aims(list(claims), _MAX_CLAIMS, choice, habits.prefix)
     for family in chosen:
@@ -79,11 +85,13 @@ async def _expire_roles(subject: Subject, choice: Choice) -> Verdict:
             family,
         ),
     )
-    prefix = habits.prefix(aims[0]) if aims else b""
-    async with stage.faults.of_clients(Fault(CLIENT_DROP), prefix, [victim]) as injection:
+    if not position.holdings:
+        return doubt("the program did not have its leased key when the trial began", "repeat the run.")
+    fault = Fault(CLIENT_DROP, pattern=habits.pattern(aims[0]) if aims else "")
+    async with stage.faults.of_clients(fault, habits.prefix(aims[0]) if aims else b"", [victim]) as injection:
         stage.start_exercising()
         wait_s = max(habits.intervals_s(aims[0]), default=0.0) + subject.patience_s(choice) if aims else 0.0
-        if prefix and not await stage.faults.await_effect(injection, choice.for_s or wait_s):
+        if aims and not await stage.faults.await_effect(injection, choice.for_s or wait_s):
             return doubt(f"it did not write {shown(aims[0])} while the fault was armed", "repeat the run.")
         async with stage.faults.silence(session=victim.session):
             if not await stage.until(lambda: position.has_expired(stage), position.ttl_s + EXPIRY_MARGIN_S):
@@ -93,6 +101,29 @@ async def _expire_roles(subject: Subject, choice: Choice) -> Verdict:
     if not verdict.has_held or len(stage.instances) > 1:
         return verdict
     return await _judge_second_term(subject, choice, position.holdings[0], own) or verdict
+
+
+async def _expire_standby(subject: Subject, choice: Choice) -> Verdict:
+    """A contender may notice its expiry only when its turn comes, so the leader then gives up its place."""
+    stage = subject.stage
+    recovery = subject.recovery
+    position = await takeover.position(subject, is_standby=True)
+    victim = position.instance
+    assert position.ahead is not None
+    async with (
+        stage.faults.of_clients(Fault(CLIENT_DROP), instances=[victim]),
+        stage.faults.silence(session=victim.session),
+    ):
+        stage.start_exercising()
+        if not await stage.until(lambda: position.has_expired(stage), position.ttl_s + EXPIRY_MARGIN_S):
+            return doubt("its lease did not expire", "let no other process renew it.")
+    await stage.until(lambda: recovery.holdings([victim]), REACTION_S)
+    with stage.faults.noted(Fault(options.INSTANCE_KILL)):
+        await stage.kill([position.ahead])
+        position.ahead.start()
+    verdict = await recovery.judge(position.ttl_s + recovery.start_s)
+    text = f"the lease of {victim} expired while it waited, and then its turn came"
+    return replace(verdict, text=f"{text}; {verdict.text}")
 
 
 async def judge_return(
@@ -127,12 +158,10 @@ async def judge_return(
     verdict = await subject.recovery.judge(allowed_s + subject.patience_s(choice))
     if not (so_far := reaction()).has_held or not verdict.has_held:
         return worst([so_far, verdict])
-    for family in sorted(subject.rare_families):
-        if not subject.habits.families[family][-1].is_fenced:
-            text = (
-                f"it writes {shown(family)} without a fence, too rarely to tell whether only the holder does"
-            )
-            return doubt(text, "let the command cause that write in each run.")
+    for family in sorted(subject.unclear_families):
+        if not (write := subject.habits.families[family][-1]).is_fenced:
+            text = f"it writes {shown(write.key)} without a fence, and it is unclear whether only the holder does"
+            return doubt(text, "let the command cause that write in each run, or add a fence.")
     if not guarded:
         so_far = passed("it got a new lease, and none of the writes that were seen depends on one")
     return handover.with_reaction(so_far)
@@ -155,13 +184,16 @@ async def holder_families(subject: Subject) -> set[bytes]:
         candidates = leases.of_one_writer(habits)
         if len(subject.stage.instances) > 1:  # Each instance may have keys of its own.
             candidates -= habits.duties()
-        if candidates:
-            holder = (await takeover.position(subject)).instance
-            standby = await _observe_without_role(subject, holder, candidates)
-            candidates -= {habits.family(write.key) for write in trace.writes(standby.requests)}
-            subject.rare_families = candidates - leases.of_the_role(habits, standby)
-            candidates -= subject.rare_families
-            await subject.recovery.restart([holder])
+        for instance in subject.stage.instances:
+            # A command may well use only one instance, so the experiment needs the one that has made the writes.
+            own = {family for family in candidates if habits.families[family][0].session == instance.session}
+            if own:
+                standby = await _observe_without_role(subject, instance, own)
+                unwritten = own - {habits.family(write.name) for write in habits.writes_in(standby.requests)}
+                certain = set() if standby.failure else leases.of_the_role(habits, standby)
+                subject.unclear_families |= unwritten - certain
+                candidates -= own - (unwritten & certain)
+                await subject.recovery.restart([instance])
         subject.holder_families = candidates
     return subject.holder_families
 
@@ -169,6 +201,7 @@ async def holder_families(subject: Subject) -> set[bytes]:
 async def _observe_without_role(subject: Subject, instance: Instance, families: set[bytes]) -> Window:
     """Start an instance while its earlier self still holds the role, as another replica would start."""
     stage = subject.stage
+    habits = subject.habits
     rivals = {holding.change.lease for holding in subject.recovery.holdings([instance])}
     keeping = asyncio.create_task(_keep_alive(subject, rivals))
     try:
@@ -181,10 +214,13 @@ async def _observe_without_role(subject: Subject, instance: Instance, families: 
         seconds = min(2 * max([OBSERVATION_S / 2, subject.habits.run_s, *intervals_s]), _LONGEST_STANDBY_S)
 
         def has_written_all() -> bool:
-            return families <= {subject.habits.family(write.key) for write in trace.writes(instance.requests)}
+            return families <= {habits.family(write.name) for write in habits.writes_in(instance.requests)}
 
         await stage.until(has_written_all, subject.recovery.usual_start_s + seconds)
-        window = Window(list(instance.requests), seconds)
+        # A program that refuses to start shows nothing of what a standby would write.
+        window = Window(
+            list(instance.requests), seconds, None if instance.program.status is None else "it exited"
+        )
         instance.kill()  # The command may be waiting for the holder's work.
     finally:
         keeping.cancel()

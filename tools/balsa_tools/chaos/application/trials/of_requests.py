@@ -12,7 +12,7 @@ from balsa_launcher.faults.kinds import Fault
 from balsa_store.client.request_record import Request
 from balsa_tools.chaos.application import reads, retries, trace
 from balsa_tools.chaos.application.habits import Window, shape
-from balsa_tools.chaos.application.judgement import doubt, passed, shown
+from balsa_tools.chaos.application.judgement import doubt, shown
 from balsa_tools.chaos.application.options import Choice
 from balsa_tools.chaos.application.stage import OBSERVATION_S
 from balsa_tools.chaos.application.trials.trial import (
@@ -30,9 +30,11 @@ _LAG_S = 0.5  # A correct program can wait this long for a member that lags.
 
 def lose_reply(subject: Subject, choice: Choice) -> Iterator[Trial | Omission]:
     habits = subject.habits
-    # The fault does not cover the calls of the Lock and Election services.
+    # The fault does not cover the calls of the Lock and Election services. A deletion is safe to repeat.
     families = [
-        family for family, writes in habits.families.items() if writes[0].request.method in ("Put", "Txn")
+        family
+        for family, writes in habits.families.items()
+        if writes[0].request.method in ("Put", "Txn") and not writes[0].is_deletion
     ]
     families.sort(
         key=lambda family: (
@@ -63,23 +65,32 @@ async def _lose_reply_twice(subject: Subject, choice: Choice, family: bytes) -> 
 async def _lose_reply(subject: Subject, choice: Choice, family: bytes) -> Verdict:
     stage = subject.stage
     habits = subject.habits
-    prefix = habits.prefix(family)
     interval_s = max(habits.intervals_s(family), default=subject.patience_s(choice))
-    window = await _drive_under(subject, choice, prefix, interval_s)
-    struck = trace.struck(window.requests, LOSE_REPLY)
-    if not (lost := [write for write in trace.writes(struck) if write.key.startswith(prefix)]):
-        if struck:
-            return passed("the fault struck a deletion there, and the program went on working")
+    fault = Fault(LOSE_REPLY, pattern=habits.pattern(family))
+    window = await _drive_under(subject, choice, fault, habits.prefix(family), interval_s)
+    struck = trace.writes(trace.struck(window.requests, LOSE_REPLY))
+    if not (lost := [write for write in struck if habits.family(write.key) == family]):
         return doubt(
             "it made no such write while the fault was armed", "let the command cause one in each run."
         )
-    if not stage.is_one_shot:
-        if stage.exited():
-            return passed("it exited instead of repeating the write")
-        # A background task may retry after the command has ended.
-        timer_s = habits.rhythm_s(family) if habits.writes_unasked(family) else None
-        until_s = lost[0].request.time_s + REACTION_S + (timer_s or 0.0)
-        window = window.followed_by(await stage.idle(max(0.0, until_s - time.time())))
+    if stage.is_one_shot:
+        return retries.judge(lost[0], window, habits)
+    # A background task, or the next start of a program that has exited, may retry after the command has ended.
+    usual = habits.writes_per_run(family)
+    timer_s = habits.rhythm_s(family) if habits.writes_unasked(family) else None
+    until_s = lost[0].request.time_s + (
+        REACTION_S + (timer_s or 0.0) if usual is None else subject.patience_s(choice)
+    )
+    has_restarted = False
+    while time.time() < until_s and (
+        usual is None or habits.count(family, trace.writes(window.requests)) <= usual
+    ):
+        if stage.exited() and not has_restarted and subject.recovery.restart_exited():
+            has_restarted = True
+            until_s = (
+                time.time() + subject.recovery.usual_start_s + subject.recovery.normal.ttl_s + REACTION_S
+            )
+        window = window.followed_by(await stage.idle(REACTION_S / 10))
     return retries.judge(lost[0], window, habits)
 
 
@@ -90,7 +101,7 @@ def stale_read(subject: Subject, choice: Choice) -> Iterator[Trial]:
 
 async def _stale_read(subject: Subject, choice: Choice) -> Verdict:
     habits = subject.habits
-    window = await _drive_under(subject, choice, choice.key)
+    window = await _drive_under(subject, choice, Fault(STALE_READ), choice.key)
     if not trace.struck(window.requests, STALE_READ):
         return doubt(
             "it made no serializable read during the fault", "let the command cause one in each run."
@@ -129,11 +140,13 @@ async def _drive_under_short_lag(subject: Subject, read: Request) -> Window:
     return driving.result()
 
 
-async def _drive_under(subject: Subject, choice: Choice, key: bytes, interval_s: float = 0.0) -> Window:
+async def _drive_under(
+    subject: Subject, choice: Choice, fault: Fault, key: bytes, interval_s: float = 0.0
+) -> Window:
     """Return the first run of the command in which a fault has struck, or else the last one."""
     stage = subject.stage
     for attempt in range(1, ATTEMPTS + 1):
-        async with stage.faults.of_clients(Fault(choice.kind), key):
+        async with stage.faults.of_clients(fault, key):
             window = await stage.drive()
             # The request may follow a timer whose period is longer than the command's runs.
             is_last = attempt == ATTEMPTS and not stage.is_one_shot

@@ -36,9 +36,23 @@ def _aims(subject: Subject, choice: Choice, lasting: Sequence[Watch]) -> tuple[l
     return first_aims(ordered, most, choice, lambda watch: watch.keys.key)
 
 
+def _lasting(subject: Subject) -> list[Watch]:
+    """Return the first watch on each range that the last instance has all the time."""
+    view = View(subject.stage.instances[-1].requests)
+    own = [watch for watch in view.watches if watch.aim in subject.recovery.normal.watches]
+    first = {watch.range: watch for watch in reversed(own)}
+    return [first[keys] for keys in dict.fromkeys(watch.range for watch in own if watch.is_open)]
+
+
+def _like(usual: Watch, own: list[Watch]) -> list[Watch]:
+    """Return the watches on the same range, or on its successor if the range has an identifier in its name."""
+    return [watch for watch in own if watch.range == usual.range] or own
+
+
 def compact_watch(subject: Subject, choice: Choice) -> Iterator[Trial | Omission]:
     expected = subject.recovery.normal
-    chosen, omissions = _aims(subject, choice, list(expected.watches.values()))
+    of_holders = [expected.some_watches[aim] for aim in expected.holder_watches()]
+    chosen, omissions = _aims(subject, choice, [*_lasting(subject), *of_holders])
     for usual in chosen:
         name = shown(usual.keys.key)
         for connection in [choice.connection] if choice.connection else [RESET, OPEN]:
@@ -48,16 +62,18 @@ def compact_watch(subject: Subject, choice: Choice) -> Iterator[Trial | Omission
                 choice, label, f"watches {name}", run, Phase.HABITS if connection == RESET else Phase.VARIANTS
             )
     yield from omissions
-    for key, _ in expected.some_watches:
-        yield Omission(f"{COMPACT_WATCH} at {shown(key)}", "only some instances have that watch")
+    for key, _ in expected.some_watches.keys() - expected.holder_watches():
+        yield Omission(f"{COMPACT_WATCH} at {shown(key)}", "only a standby has that watch")
 
 
 async def _compact_watch(subject: Subject, choice: Choice, usual: Watch, connection: str) -> Verdict:
     stage = subject.stage
-    instance = stage.instances[-1]
 
     def own() -> list[Watch]:
-        return subject.recovery.view(instance).of(usual.aim)
+        return _like(
+            usual,
+            [watch for view in map(subject.recovery.view, stage.instances) for watch in view.of(usual.aim)],
+        )
 
     if not await stage.until(lambda: any(watch.is_open for watch in own()), REACTION_S):
         return doubt("the program did not have that watch again", "repeat the run.")
@@ -89,8 +105,7 @@ async def _compact_watch(subject: Subject, choice: Choice, usual: Watch, connect
 
 def delay_watch(subject: Subject, choice: Choice) -> Iterator[Trial | Omission]:
     view = View(subject.stage.instances[-1].requests)
-    lasting = (view.of(aim) for aim in subject.recovery.normal.watches)
-    listed = [own[0] for own in lasting if own and view.list_before(own[0])]
+    listed = [watch for watch in _lasting(subject) if view.list_before(watch)]
     chosen, omissions = _aims(subject, choice, listed)
     for usual in chosen:
         name = shown(usual.keys.key)
@@ -105,7 +120,9 @@ async def _delay_watch(subject: Subject, choice: Choice, usual: Watch) -> Verdic
     instance = stage.instances[-1]
 
     def created() -> list[Watch]:
-        return recovery.view(instance).of(usual.aim)
+        own = _like(usual, recovery.view(instance).of(usual.aim))
+        is_constant = usual.range in recovery.normal.ranges  # It was the same before the first restart.
+        return [watch for watch in own if watch.range == usual.range or not is_constant]
 
     def has_listed() -> bool:
         return any(trace.overlaps(read.operation, usual.keys) for read in trace.reads(instance.requests))

@@ -2,17 +2,20 @@
 
 import math
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter
 
 from balsa_launcher.wording import join_with_and
 from balsa_tools.chaos.application import owners, trace
-from balsa_tools.chaos.application.habits import generic
+from balsa_tools.chaos.application.habits import directory
 from balsa_tools.chaos.application.instance import Instance
 from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.leases import Holding
 from balsa_tools.chaos.application.options import Choice
 from balsa_tools.chaos.application.stage import Stage
+from balsa_tools.chaos.application.trace import History
 from balsa_tools.chaos.application.trials.trial import EXPIRY_MARGIN_S, Subject
 from balsa_tools.chaos.results.verdicts import Verdict
 
@@ -27,6 +30,7 @@ class Position:
     instance: Instance
     holdings: Sequence[Holding]
     duties: set[bytes]
+    ahead: Instance | None = None  # If it is a standby, it waits for this instance.
 
     @property
     def ttl_s(self) -> int:
@@ -48,16 +52,17 @@ class Handover:
         return replace(self.judgement, text=f"{self.judgement.text}; {reaction.text}")
 
 
-async def position(subject: Subject) -> Position:
+async def position(subject: Subject, *, is_standby: bool = False) -> Position:
     """Return the instance that matters most: the holder of a role that the others wait for, or else the one with
-    the most duties, or else the one with the oldest leased key, which leads an election by etcd's recipe."""
+    the most duties, or else the one with the oldest leased key, which leads an election by etcd's recipe. The
+    standby is the next one in that order."""
     stage = subject.stage
     habits = subject.habits
     recovery = subject.recovery
     duties = habits.duties() if len(stage.instances) > 1 else set()
     longest_s = max((max(habits.intervals_s(family)) for family in duties), default=0.0)
-    writes = trace.writes((await stage.idle(_MARGIN * longest_s)).requests)
-    writers = {habits.family(write.key): write.session for write in writes}
+    writes = habits.writes_in((await stage.idle(_MARGIN * longest_s)).requests)
+    writers = {habits.family(write.name): write.session for write in writes}
     exclusive = [role for role in recovery.normal.roles if role.holders < len(stage.instances)]
 
     def weight(candidate: Position) -> tuple[bool, bool, int, float]:
@@ -73,24 +78,24 @@ async def position(subject: Subject) -> Position:
         )
         for instance in reversed(stage.instances)
     )
-    return max(positions, key=weight)
+    first, *others = sorted(positions, key=weight, reverse=True)
+    return replace(others[0], ahead=first.instance) if is_standby else first
+
+
+def has_standbys(subject: Subject) -> bool:
+    """Tell whether instances wait in a queue of leased keys, as in etcd's recipe for elections."""
+    return any(role.holders > 1 and role.example.is_contender for role in subject.recovery.normal.roles)
 
 
 def _unshared(subject: Subject) -> set[bytes]:
     """Return the duties of a kind that not every instance has. The others may be keys of an instance's own."""
     habits = subject.habits
-    idle = trace.writes(habits.idle.requests)
+    writers = defaultdict(set)
+    for write in habits.writes_in(habits.idle.requests):
+        if not write.lease:
+            writers[directory(write.name)].add(write.session)
     return {
-        family
-        for family in habits.duties()
-        if len(
-            {
-                write.session
-                for write in idle
-                if generic(write.key) == generic(family) or habits.family(write.key) == family
-            }
-        )
-        < len(subject.stage.instances)
+        family for family in habits.duties() if len(writers[directory(family)]) < len(subject.stage.instances)
     }
 
 
@@ -110,9 +115,11 @@ async def wait(subject: Subject, choice: Choice, away: Position, since_s: float)
 
     def is_complete() -> bool:
         held = recovery.holdings(others)
-        writes = trace.writes(request for request in stage.requests if request.time_s >= since_s)
+        writes = subject.habits.writes_in(
+            [request for request in stage.requests if request.time_s >= since_s]
+        )
         taken = {
-            subject.habits.family(write.key) for write in writes if write.session != away.instance.session
+            subject.habits.family(write.name) for write in writes if write.session != away.instance.session
         }
         taken = (taken & away.duties) | {
             name for name, role in counts.items() if len(role.among(held)) >= role.count
@@ -133,6 +140,11 @@ async def wait(subject: Subject, choice: Choice, away: Position, since_s: float)
     expired_s = [since_s]
     await stage.until(lambda: is_complete() or away.has_expired(stage), away.ttl_s + EXPIRY_MARGIN_S)
     is_done = await stage.until(is_complete, subject.patience_s(choice))
+    if is_done and not taken_s:
+        await stage.until(
+            lambda: all(_elections(away, others, stage.history).values()), subject.patience_s(choice)
+        )
+    elections = _elections(away, others, stage.history)
     waited = f"{time.time() - since_s:.0f} s"
     evidence = [holding.request for holding in away.holdings[:1]]
     missing = sorted((away.duties | counts.keys()) - taken_s.keys())
@@ -155,9 +167,36 @@ async def wait(subject: Subject, choice: Choice, away: Position, since_s: float)
     elif taken_s:
         times = [f"{shown(name)} after {seconds:.1f} s" for name, seconds in sorted(taken_s.items())]
         judgement = passed(f"the others took over {join_with_and(times)}")
+    elif unnoticed := [queue for queue, reacted_s in elections.items() if reacted_s is None]:
+        text = f"no other instance looked at {shown(unnoticed[0])} after {away.instance} had lost its place"
+        judgement = doubt(text, "if that is an election, let the command check the leader's work.", evidence)
+    elif elections:
+        after_s = max(filter(None, elections.values())) - since_s
+        judgement = passed(f"the next contender in {shown(min(elections))} took over after {after_s:.1f} s")
     else:
         judgement = passed(f"the others went on without {away.instance}")
     return Handover(judgement, frozenset(away.duties & taken_s.keys()), bool(taken_s))
+
+
+def _elections(away: Position, others: Sequence[Instance], history: History) -> dict[bytes, float | None]:
+    """Map each election by etcd's recipe that an instance has led to when another one reacted to its key's end."""
+    reactions: dict[bytes, float | None] = {}
+    for holding in () if away.ahead else filter(attrgetter("is_contender"), away.holdings):
+        queue = directory(holding.change.key)
+        if expiry := history.deletion(holding.change.key, holding.change.revision):
+            later = (
+                request
+                for other in others
+                for request in other.requests
+                if request.revision >= expiry.revision
+            )
+            times_s = (
+                trace.ended_s(request)
+                for request in later
+                if any(directory(step.key) == queue for step in request.operations)
+            )
+            reactions[queue + b"/"] = min(times_s, default=None)
+    return reactions
 
 
 def judge_owners(subject: Subject, former: Position, returned_s: float) -> Iterator[Verdict]:

@@ -1,8 +1,8 @@
 """What all trials share."""
 
 import shlex
-from collections.abc import Awaitable, Callable, Sequence, Set
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from enum import IntEnum
 
 from balsa_launcher.wording import some
@@ -50,7 +50,7 @@ class Subject:
     reset: Callable[[], Awaitable[bool]]
     holder_families: set[bytes] | None = None  # An experiment finds them when they are needed.
 
-    rare_families: Set[bytes] = frozenset()  # That experiment was too short to decide about these.
+    unclear_families: set[bytes] = field(default_factory=set)  # That experiment could not decide about these.
 
     def patience_s(self, choice: Choice) -> float:
         return choice.tolerate_s or self.stage.application.patience_s
