@@ -32,6 +32,8 @@ from balsa_store.raft.stretch import MOST_STRETCH, Stretch
 SLOW_SYNC_S = 0.004
 """A disk whose syncs take longer on average gets a thread."""
 SYNC_AVERAGE_WEIGHT = 0.1
+LOGGED_STRETCH_SHARE = 0.1
+"""A stretched election timeout is logged again when it has changed by this share."""
 OUTLIER_S = 1.25 * SLOW_SYNC_S
 """A longer sync counts as one of this length, unless it outlasts a heartbeat interval: on a busy machine many syncs
 wait for a processor, not for the disk, and a thread would only make the turns longer."""
@@ -67,6 +69,7 @@ class Turns:
         self._stretch = Stretch(
             config.election_timeout_s, 1 if config.failover is Failover.ETCD else MOST_STRETCH
         )
+        self._logged_timeout_s = config.election_timeout_s
         self._syncing: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
@@ -216,8 +219,17 @@ class Turns:
             _log.warning("the disk is slow", sync_s=round(took_s, 3))
             self._replica.step_down()
         if self._stretch.synced(took_s, self._replica.core.is_leader):
-            self._replica.set_election_timeout(self._stretch.timeout_s)
+            self._apply_stretch()
         self._finish_turn()
+
+    def _apply_stretch(self) -> None:
+        """Give the replica the new election timeout, and log a notable change. `balsa bench` reads that line."""
+        timeout_s = self._stretch.timeout_s
+        self._replica.set_election_timeout(timeout_s)
+        begins_or_ends = self._config.election_timeout_s in (timeout_s, self._logged_timeout_s)
+        if begins_or_ends or abs(timeout_s / self._logged_timeout_s - 1) > LOGGED_STRETCH_SHARE:
+            self._logged_timeout_s = timeout_s
+            _log.info("election timeout changed", timeout_s=round(timeout_s, 3))
 
     def _finish_turn(self) -> None:
         replica = self._replica
@@ -252,7 +264,7 @@ class Turns:
         self._timer = None
         now = self._clock()
         if self._stretch.woke(now, now - self._timer_at):
-            self._replica.set_election_timeout(self._stretch.timeout_s)
+            self._apply_stretch()
         if now < self._turn_at:
             self._schedule_timer(self._turn_at)
         else:

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsa_store.raft.config import Failover
 from balsa_store.raft.interface import Stopped
 from balsa_store.raft.turns import Turns
 from tests.support.virtual_time import now
@@ -20,7 +21,7 @@ class Member:
         self.must_sync, self.applies_ahead, self.has_more, self.wake_at = True, False, False, now() + 1000
         self.sync_s, self.error, self._disk_s = 0.0, None, 0.0
         self.core = SimpleNamespace(is_leader=False)
-        config = SimpleNamespace(heartbeat_interval_s=0.125, election_timeout_s=1.0)
+        config = SimpleNamespace(failover=Failover.QUICK, heartbeat_interval_s=0.125, election_timeout_s=1.0)
         self.turns = Turns(self, config, now, lambda: None, self._fail)
         monkeypatch.setattr("balsa_store.raft.turns.time", SimpleNamespace(monotonic=lambda: self._disk_s))
         monkeypatch.setattr(asyncio.get_running_loop(), "run_in_executor", self._in_a_thread)

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsa_store.raft.config import Failover
 from balsa_store.raft.turns import GATHER_ROUNDS, Turns
 
 
@@ -22,7 +23,13 @@ from balsa_store.raft.turns import GATHER_ROUNDS, Turns
 async def test_inputs_of_the_first_turn(arrivals, taken):
     arrived, steps = 0, []
     replica = Mock(step=lambda: steps.append(arrived), must_sync=False, has_more=False, wake_at=60.0)
-    turns = Turns(replica, SimpleNamespace(election_timeout_s=1.0), lambda: 0.0, lambda: None, pytest.fail)
+    turns = Turns(
+        replica,
+        SimpleNamespace(failover=Failover.QUICK, election_timeout_s=1.0),
+        lambda: 0.0,
+        lambda: None,
+        pytest.fail,
+    )
     for count in arrivals:
         for _ in range(count):
             arrived += 1
@@ -51,7 +58,7 @@ async def test_where_the_sync_runs(monkeypatch, syncs_ms, is_in_thread):
 
     monkeypatch.setattr("balsa_store.raft.turns.time", SimpleNamespace(monotonic=lambda: now_s[0]))
     replica = Mock(sync=sync, apply_ahead=lambda: False, must_sync=True, has_more=False, wake_at=60.0)
-    config = SimpleNamespace(heartbeat_interval_s=0.1, election_timeout_s=1.0)
+    config = SimpleNamespace(failover=Failover.QUICK, heartbeat_interval_s=0.1, election_timeout_s=1.0)
     turns = Turns(replica, config, lambda: 0.0, lambda: None, pytest.fail)
     for _ in syncs_ms:
         turns.wake()
