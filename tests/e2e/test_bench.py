@@ -233,11 +233,24 @@ def test_each_variant_has_a_cluster_of_its_own(tmp_path: Path) -> None:
     assert (process.returncode, left(tmp_path)) == (0, [])
 
 
+@pytest.mark.parametrize(("behaviour", "is_stretched"), [("quick", True), ("etcd", False)])
+def test_the_output_says_whether_a_slow_disk_has_stretched_the_timeout(
+    tmp_path: Path, behaviour: str, is_stretched: bool
+) -> None:
+    varied = f"--vary failover={behaviour} --vary store.election-timeout=500 --vary disk-delay=150ms"
+    with vary(tmp_path, f"{varied} --seconds 6 --clients 3 --fault 'kill store leader'") as process:
+        (row,) = json.loads(process.communicate()[0])["comparison"]
+    assert row["failover_behaviour"] == behaviour
+    assert ((row["stretched_to_s"] or 0) >= 0.6) == is_stretched
+
+
 def test_a_flag_a_delay_and_no_fsync_go_together_with_a_failover(tmp_path: Path) -> None:
     varied = "--vary store.election-timeout=300 --vary network-delay=10ms --vary fsync=off"
     with vary(tmp_path, f"{varied} --seconds 4 --clients 3 --fault 'kill store leader'") as process:
         (row,) = json.loads(process.communicate()[0])["comparison"]
     assert row["p50_ms"] >= 10, "no write can be quicker than its delay"
+    assert row["failover_behaviour"] == "quick"
+    assert row["election_timeout_s"] == 0.3
     assert (len(row["outages_s"]), left(tmp_path)) == (1, [])
 
 

@@ -57,6 +57,8 @@ def test_both_stores_lose_their_leader(tmp_path: Path) -> None:
         assert f"{result['settings']['store']} {result['store_version']} " in errors
         assert result["faults"][0]["fault"].endswith("(the leader)")
         assert result["elections"]
+        assert result["faults"][0]["failover"]["election_timeout_s"] == 0.5
+    assert [result["faults"][0]["failover"]["behaviour"] for result in results] == ["etcd", "quick"]
     assert not (tmp_path / "wal").exists()
     assert leftovers(tmp_path) == []
 

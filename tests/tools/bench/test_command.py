@@ -163,6 +163,10 @@ def test_a_fault(sim, own, monkeypatch):
     flags = (
         "--clients 2 --seconds 6 --fault 'pause store leader' --fault 'pause all for=500ms' --report r.html"
     )
+    failover = (
+        "    failover=quick (an election starts as soon as the leader's connections close); "
+        "the election timeout of 1.00 s was not stretched\n"
+    )
     assert sim.balsa(f"bench store-put {flags}") == (
         "Target: Balsa with 1 store member\n"
         "\n"
@@ -170,9 +174,13 @@ def test_a_fault(sim, own, monkeypatch):
         "store-put        2        37.7   30.1 ms   70.0 ms   70.0 ms      50  -\n"
         "  pause store-1 (the leader) from 1.0 to 2.0 s: longest pause 1.02 s; per second 50.0 "
         "before, 1.00 during, 50.0 after\n"
-        "    latency during it: max 20.0 ms\n"
+        "    latency during it: max 70.0 ms\n"
+        f"{failover}"
         "  pause apiserver-1, node-1, store-1 from 4.0 to 4.5 s: longest pause 520 ms; per second "
         "50.0 before, 0 during, 50.0 after\n"
+        "    latency during it: max 70.0 ms\n"
+        f"{failover}"
+        "  2 stalls, 1.54 s in total\n"
         "  errors: 50 × timeout\n"
         "\n"
         "The cluster recovered; the longest pause was 1.02 s, but read the figures with care.\n"
@@ -262,8 +270,8 @@ def test_results_are_saved_and_compared(sim, servers):
     )[0]
     (result,) = document["results"]
     assert result.pop("series")[:3] == [
-        {"from_s": 0.0, "to_s": 0.1, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 70.0, "p99_ms": 70.0},
-        {"from_s": 0.1, "to_s": 0.2, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 20.0, "p99_ms": 20.0},
+        {"from_s": 0.0, "to_s": 0.1, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 20.0, "p99_ms": 20.0},
+        {"from_s": 0.1, "to_s": 0.2, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": None, "p99_ms": None},
         {"from_s": 0.2, "to_s": 0.3, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 30.0, "p99_ms": 30.0},
     ]
     names = "seconds succeeded per_s latency_ms failed unsent generator_cpu_share generator_busy_share"

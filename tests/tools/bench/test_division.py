@@ -66,7 +66,8 @@ def test_combined_tallies_give_the_result_of_a_single_one(seconds, rate):
         tally.end(161)
         report(process, math.inf)
 
-    together = Measured.combined([Measured(tally, 700, 0, 0, 0) for tally in tallies], combined, pace, False)
+    together = Measured.combined([Measured(tally, 700, 0, 0, 0) for tally in tallies], combined, pace)
+    assert pace.count_unsent(single, 2100, 161) == (340 if rate else 0)
     alone = Measured(single, 2100, 340 if rate else 0, 0, 0, (0, 0, 0))
     faults = [InjectedFault("kill", ["store-1"], True, 19, 31)]
     found, expected = (result.of(plan.step("store-put"), "", run, None, faults) for run in (together, alone))

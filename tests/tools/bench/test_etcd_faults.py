@@ -8,8 +8,10 @@ import pytest
 from balsa_base.encodings.protobuf import message_field, number_field
 from balsa_tools.bench import etcd_faults, faults
 from balsa_tools.bench.etcd_faults import EtcdFaults
+from balsa_tools.bench.failover import Failover
 from balsa_tools.bench.grpc import GrpcClient
 from balsa_tools.bench.plan import BadUsage
+from balsa_tools.bench.result import Impact
 from balsa_tools.bench.tally import Tally
 from tests.support.virtual_time import VirtualLoop, now
 
@@ -22,6 +24,7 @@ class Members:
     def __init__(self):
         self.urls = {f"store-{number}": f"https://127.0.0.1:{number}" for number in (1, 2, 3)}
         self.client_context = lambda: ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.flags = ["--election-timeout=500"]
         self.events, self.leader, self.began_s = [], 2, 0.0
 
     def start(self, name):
@@ -78,6 +81,29 @@ def members(monkeypatch):
 def test_a_fault_begins_and_ends_on_schedule(members, texts, events):
     members.measure(*texts)
     assert members.events == events
+
+
+def test_followers_are_chosen_when_the_fault_begins(members):
+    members.leader = 3
+    [fault] = members.measure("pause store follower count=2").blows
+    assert fault.struck == ["store-1", "store-2"]
+
+
+@pytest.mark.parametrize(
+    ("text", "behaviour"),
+    [
+        ("kill store leader", Failover("etcd", 0.5)),
+        ("kill store-2", Failover("etcd", 0.5)),
+        ("pause store count=3", Failover("etcd", 0.5)),
+        ("kill store-1", None),
+        ("kill store follower", None),
+    ],
+)
+def test_any_fault_that_strikes_the_leader_has_the_failover_behaviour(members, text, behaviour):
+    impact = Impact("kill", 6, 12, 6, 1, None, None, None)
+    members.measure(text).annotate([impact], 0)
+    assert impact.planned == text
+    assert impact.failover == behaviour
 
 
 def test_the_result_names_the_leader_that_was_killed(members):

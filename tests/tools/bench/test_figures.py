@@ -45,8 +45,8 @@ def test_a_measurement_that_ends_early():
         (0.549, 0.654, 18.93, 0.0, 1.234, 1.234),
     ]
     assert [tuple(msgspec.to_builtins(each).values()) for each in found.faults] == [
-        ("kill a, b", 0.234, 0.346, 0.234, 0.222, 22.78, None, 9.11, 0.0, 0.0, {}),
-        ("pause a", 0.555, 0.654, 0.601, 0.053, 9.11, None, None, 0.0, 0.0, {}),
+        ("kill a, b", 0.234, 0.346, 0.234, 0.222, 22.78, None, 9.11, 0.0, 0.0, {}, None, None),
+        ("pause a", 0.555, 0.654, 0.601, 0.053, 9.11, None, None, 0.0, 0.0, {}, None, None),
     ]
 
 

@@ -44,12 +44,14 @@ def test_the_approximation_for_large_samples_is_near_the_exact_value(monkeypatch
         (BASELINE, (*HALF[:4], 1200)),
     ],
 )
-def test_a_loss_that_may_be_noise_passes_with_a_warning(sim, main, branch):
+def test_a_loss_that_may_be_noise_is_inconclusive(sim, main, branch):
     save(sim, "main", *main)
     save(sim, "branch", *branch)
     output = sim.balsa(GATE)
-    assert "That passes, because" in output
-    assert "exit 1" not in output
+    assert "The regression check is inconclusive." in output
+    assert "That may be noise, because" in output
+    assert "check passed" not in output
+    assert output.endswith("exit 3\n")
 
 
 @pytest.mark.parametrize(
@@ -61,12 +63,12 @@ def test_a_clear_loss_fails(sim, main, branch):
     assert "Throughput has regressed" in sim.balsa(GATE)
 
 
-def test_noise_passes(sim):
+def test_noise_within_the_limit_passes(sim):
     save(sim, "main", 1000, 800, 1200, 900, 1100)
     save(sim, "branch", 850, 750, 1150, 700, 1050)
-    output = sim.balsa(GATE)
+    output = sim.balsa(GATE.replace("10%", "20%"))
     assert "0.85 × (noise" in output
-    assert "exit 1" not in output
+    assert output.endswith("more than 20% in 1 comparison.\n")
 
 
 DISTRIBUTIONS = {
@@ -135,25 +137,42 @@ USUAL, TWICE = (10, 11, 9, 10), (20, 22, 18, 20)
 
 
 @pytest.mark.parametrize(
-    ("p50_ms", "p99_ms", "rate", "fails", "said"),
+    ("p50_ms", "p99_ms", "rate", "status", "said"),
     [
-        (TWICE, USUAL, 1000, True, "has a 100% higher p50 latency than main"),
-        (USUAL, TWICE, 1000, True, "has a 100% higher p99 latency than main"),
-        (TWICE[:1], USUAL[:1], 1000, True, "too few repeats to test"),
-        (USUAL[:1], TWICE[:1], 1000, False, "a rise of p99 counts only if the rank test confirms it"),
-        ((8, 8, 20, 20), USUAL, 1000, False, "the rank test finds no difference"),
-        ((10, 20, 20), USUAL[:3], 1000, False, "the ranges of the repeats overlap"),
-        (TWICE, TWICE, 0, False, "latency is checked only at a fixed --rate"),
-        ((5, 5, 5, 5), USUAL, 1000, False, "no drop in throughput or rise in latency of more than 10%"),
+        (TWICE, USUAL, 1000, 1, "has a 100% higher p50 latency than main"),
+        (USUAL, TWICE, 1000, 1, "has a 100% higher p99 latency than main"),
+        (TWICE[:1], USUAL[:1], 1000, 1, "too few repeats to test"),
+        (USUAL[:1], TWICE[:1], 1000, 3, "a rise of p99 counts only if the rank test confirms it"),
+        ((8, 8, 20, 20), USUAL, 1000, 3, "the rank test finds no difference"),
+        ((10, 20, 20), USUAL[:3], 1000, 3, "the ranges of the repeats overlap"),
+        (TWICE, TWICE, 0, 0, "latency is checked only at a fixed --rate"),
+        ((5, 5, 5, 5), USUAL, 1000, 0, "no drop in throughput or rise in latency of more than 10%"),
     ],
 )
-def test_latency_is_judged_at_a_fixed_rate(sim, p50_ms, p99_ms, rate, fails, said):
+def test_latency_is_judged_at_a_fixed_rate(sim, p50_ms, p99_ms, rate, status, said):
     save_latencies(sim, "main", USUAL[: len(p50_ms)], USUAL[: len(p50_ms)], rate)
     save_latencies(sim, "branch", p50_ms, p99_ms, rate)
     output = sim.balsa(GATE)
     assert said in output
-    assert ("Latency has regressed" in output) == fails
-    assert output.endswith("exit 1\n") == fails
+    assert ("Latency has regressed" in output) == (status == 1)
+    assert output.splitlines()[-1].startswith(f"exit {status}" if status else "The regression check passed")
+
+
+@pytest.mark.parametrize(
+    ("baseline", "is_comparable"),
+    [({"unsent": 40}, False), ({"unsent": 0}, True), ({"unsent": 40, "unserved": 40}, True)],
+    ids=["an earlier release omitted requests", "it omitted none", "this release"],
+)
+def test_a_latency_that_omitted_requests_is_not_compared_with_a_corrected_one(sim, baseline, is_comparable):
+    for name, p50_ms, fields in (("main", USUAL, baseline), ("branch", TWICE, {"unserved": 0})):
+        save_latencies(sim, name, p50_ms, USUAL, 1000)
+        run = json.loads((sim.directory / name).read_text())
+        run["results"] = [result | fields for result in run["results"]]
+        (sim.directory / name).write_text(json.dumps(run))
+    output = sim.balsa(GATE)
+    assert output.count("cannot be compared, because main is from an earlier release") == (not is_comparable)
+    assert ("P50 RATIO" in output) == is_comparable
+    assert output.endswith("exit 1\n" if is_comparable else "exit 3\n")
 
 
 def test_programs_get_the_ratio_and_the_range_of_the_latency(sim):

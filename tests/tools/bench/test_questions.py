@@ -58,7 +58,7 @@ def test_each_size_and_rate_is_measured_and_saved(sim, servers):
     sim.balsa(f"bench {load} --endpoints 127.0.0.1:1 --save a")
     saved = json.loads((sim.directory / "a").read_text())
     steps = [(each["step"]["size_bytes"], each["step"]["rate"]) for each in saved["results"]]
-    assert (saved["balsa_bench"], steps) == (2, [(8, 5), (8, 9), (1024, 5), (1024, 9)])
+    assert (saved["balsa_bench"], steps) == (6, [(8, 5), (8, 9), (1024, 5), (1024, 9)])
 
 
 def test_a_file_of_format_2_opens(sim, request):

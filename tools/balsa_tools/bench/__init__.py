@@ -8,6 +8,7 @@ the target        targets.py; connection.py, http1.py and grpc.py speak to it; e
 the generator     generator.py drives the clients; tally.py and histogram.py (pure) count
 its processes     workers.py starts and combines them, worker.py is one; division.py (pure) divides the load
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written
+                  failover.py finds out how the store replaces a leader that a fault has struck
 its test data     places.py: namespace.py and key_space.py hold and remove it, with chores.py
 the result        result.py, verdict.py, text.py (all pure); report.py
 its limit         meter.py measures CPU time and syncs, quotas.py throttling; limits.py (pure) concludes

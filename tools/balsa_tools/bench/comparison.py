@@ -1,7 +1,8 @@
 """Sums up repeated measurements, and compares any number of runs and of the clusters that a run has varied. Pure.
 
 A row has the measurements of one step on one kind of cluster in one run. Its figures are their medians, and its
-spread is half their range. A rank test says whether two rows differ by more than the noise.
+spread is half their range. A rank test says whether two rows differ by more than the noise. The figures of
+different faults are never mixed: `by_fault` gives each fault a row of its own.
 """
 
 from __future__ import annotations
@@ -14,8 +15,9 @@ from statistics import median
 from typing import Any
 
 from balsa_tools.bench import pairing, plan, samples
+from balsa_tools.bench.failover import Failover
 from balsa_tools.bench.plan import Step
-from balsa_tools.bench.result import PERCENTILES, Outcome, Result
+from balsa_tools.bench.result import OMITS_WAITS, PERCENTILES, Impact, Outcome, Result
 
 OUTAGE_PERCENTILES = ("p50", "p90", "p99", "max")
 LATENCIES = ("p50", "p99")
@@ -56,6 +58,7 @@ class Row:
     results: Sequence[Result]
     baseline: Row | None = None
     conditions: pairing.Conditions = field(default_factory=dict)
+    fault: str | None = None  # In a row of `by_fault`, this names the fault that the outages belong to.
 
     @property
     def is_etcd(self) -> bool:
@@ -109,17 +112,27 @@ class Row:
         return samples.p_value(*([each.per_s for each in row.results] for row in (self, self.baseline)))
 
     @property
+    def impacts(self) -> list[tuple[Result, Impact]]:
+        """List what the row's `fault` did in each measurement that had it."""
+        named = ((result, _named_impacts(result)) for result in self.results)
+        return [(result, impacts[self.fault]) for result, impacts in named if self.fault in impacts]
+
+    @property
     def outages_s(self) -> list[float]:
-        """List the longest outage of each measurement that had a fault."""
-        return [max(fault.pause_s for fault in each.faults) for each in self.results if each.faults]
+        """List the longest outage of the fault in each measurement."""
+        return [impact.pause_s for _, impact in self.impacts]
+
+    @property
+    def failovers(self) -> list[Failover]:
+        """List the store's behaviour in each measurement in which the fault has struck the leader."""
+        return [impact.failover for _, impact in self.impacts if impact.failover]
 
     @property
     def unended_outages(self) -> int:
-        """Count the outages that began during a fault and lasted until their measurement ended."""
+        """Count the outages that began during the fault and lasted until their measurement ended."""
         return sum(
-            math.isclose(fault.pause_from_s + fault.pause_s, each.seconds, abs_tol=0.002)
-            for each in self.results
-            for fault in each.faults
+            math.isclose(impact.pause_from_s + impact.pause_s, result.seconds, abs_tol=0.002)
+            for result, impact in self.impacts
         )
 
     def outage_s(self, name: str) -> float | None:
@@ -133,12 +146,24 @@ class Row:
             _known(result.supported_ms(name) for result in (row.results if row else ()))
             for row in (self, self.baseline)
         )
-        return Latency(name, ours, baseline)
+        return Latency(name, ours, () if self.incomparable else baseline)
+
+    @property
+    def incomparable(self) -> Row | None:
+        """Return this row or its baseline, if only one of the two has left requests out of its latencies."""
+        if self.baseline is None or self.is_of_earlier_release == self.baseline.is_of_earlier_release:
+            return None
+        earlier = self if self.is_of_earlier_release else self.baseline
+        return earlier if any(result.omits_waits for result in earlier.results) else None
+
+    @property
+    def is_of_earlier_release(self) -> bool:
+        """Tell whether the row's latencies count only answered requests, at the times of their answers."""
+        return self.results[0].unserved is None
 
     def fault_latency_ms(self, name: str) -> float | None:
-        """Return a percentile of the latency during a fault; of several faults, during the worst."""
-        by_result = ([fault.during_latency_ms.get(name) for fault in each.faults] for each in self.results)
-        return _median(max(filter(None, each), default=None) for each in by_result)
+        """Return a percentile of the latency during the fault."""
+        return _median(impact.during_latency_ms.get(name) for _, impact in self.impacts)
 
     def __str__(self) -> str:
         return ", ".join(filter(None, (self.run, self.results[0].title)))
@@ -171,6 +196,26 @@ def rows(runs: Mapping[str, Outcome]) -> list[Row]:
             baselines = _earlier_baselines(own, of_runs[:at]) if at else _own_baselines(own)
             found += [replace(row, baseline=baseline) for row, baseline in zip(own, baselines, strict=True)]
     return found
+
+
+def by_fault(found: Sequence[Row]) -> list[Row]:
+    """Return one row for each fault of each row. A row without faults stays as it is."""
+    split = []
+    for row in found:
+        names = dict.fromkeys(name for result in row.results for name in _named_impacts(result))
+        split += [replace(row, fault=name) for name in names] or [row]
+    return split
+
+
+def _named_impacts(result: Result) -> dict[str, Impact]:
+    """Map the faults of a measurement by names that are the same in each repeat."""
+    named = {}
+    seen: Counter[str] = Counter()
+    for impact in result.faults:
+        name = impact.planned or impact.fault.partition(" ")[0]
+        seen[name] += 1
+        named[name if seen[name] == 1 else f"{name} ({seen[name]})"] = impact
+    return named
 
 
 def _own_baselines(own: Sequence[Row]) -> list[Row | None]:
@@ -221,11 +266,18 @@ class Regression:
     change: str
     is_latency: bool
     is_tested: bool  # There were enough repeats for the rank test.
-    excuse: str | None  # why the row passes nevertheless
+    doubt: str | None  # If this is set, it says why the change may be noise.
+
+    @property
+    def is_gated(self) -> bool:
+        """Tell whether the threshold applies. Without a rate, the two runs put different loads on the server."""
+        return not self.is_latency or bool(self.row.step.rate)
 
     def describe(self, tolerated: float) -> str:
-        if self.excuse:
-            return f"{self.row} has {self.change}. That passes, because {self.excuse}."
+        if not self.is_gated:
+            return f"{self.row} has {self.change}. That passes, because latency is checked only at a fixed --rate."
+        if self.doubt:
+            return f"{self.row} has {self.change}. That may be noise, because {self.doubt}."
         doubt = "" if self.is_tested else " There are too few repeats to test whether that is noise."
         return f"{self.row} has {self.change}; --max-regression allows {tolerated * 100:g}%.{doubt}"
 
@@ -236,20 +288,25 @@ def regressions(found: Sequence[Row], tolerated: float) -> Iterator[Regression]:
         assert row.baseline is not None
         if row.ratio is not None and row.ratio < 1 - tolerated:
             change = f"{1 - row.ratio:.0%} less throughput than {row.baseline}"
-            excuse = _noise(row.is_noise, ranges_overlap=row.bounds[1] >= row.baseline.bounds[0])
-            yield Regression(row, change, False, row.is_noise is not None, excuse)
+            doubt = _noise(row.is_noise, ranges_overlap=row.bounds[1] >= row.baseline.bounds[0])
+            yield Regression(row, change, False, row.is_noise is not None, doubt)
             if not row.step.rate:
                 continue  # Clients that wait for each answer get less done only if the latency has risen.
         for latency in map(row.latency, LATENCIES):
             if latency.ratio is not None and latency.ratio > 1 + tolerated:
                 change = f"a {latency.ratio - 1:,.0%} higher {latency.name} latency than {row.baseline}"
-                yield Regression(row, change, True, latency.is_noise is not None, _excuse(row, latency))
+                yield Regression(row, change, True, latency.is_noise is not None, _doubt(latency))
 
 
-def _excuse(row: Row, risen: Latency) -> str | None:
-    """Return why a rise of the latency does not fail the gate, or None if it does."""
-    if not row.step.rate:  # The two runs then put different loads on the server.
-        return "latency is checked only at a fixed --rate"
+def incomparable(found: Sequence[Row]) -> Iterator[str]:
+    """Describe each row whose latency cannot be compared with its baseline's."""
+    for row in found:
+        if earlier := row.incomparable:
+            yield f"{row}: the latencies cannot be compared, because {earlier.run} {OMITS_WAITS}. Measure it again."
+
+
+def _doubt(risen: Latency) -> str | None:
+    """Return why a rise of the latency may be noise, or None."""
     if risen.name != "p50" and risen.is_noise is None:  # A single stall of the machine can multiply it.
         return f"a rise of {risen.name} counts only if the rank test confirms it. {_MORE_REPEATS}"
     return _noise(risen.is_noise, ranges_overlap=min(risen.values_ms) <= max(risen.baseline_ms))
@@ -265,7 +322,8 @@ def _noise(is_noise: bool | None, ranges_overlap: bool) -> str | None:
 
 
 def document(row: Row) -> dict[str, Any]:
-    """Describe a row for programs. Its keys, without `settings`, are also the columns of the CSV."""
+    """Describe a row of `by_fault` for programs. Its keys, without `settings`, are also the columns of the CSV."""
+    failovers = row.failovers
     return {
         "run": row.run,
         "workload": _stable_title(row.step),
@@ -291,6 +349,10 @@ def document(row: Row) -> dict[str, Any]:
         "distribution": row.step.distribution or None,
         **{key: value for name in LATENCIES for key, value in _latency_fields(row.latency(name)).items()},
         "max_size_bytes": row.step.max_size_bytes or None,
+        "fault": row.fault,
+        "failover_behaviour": failovers[0].behaviour if failovers else None,
+        "election_timeout_s": failovers[0].election_timeout_s if failovers else None,
+        "stretched_to_s": max(filter(None, (known.stretched_to_s for known in failovers)), default=None),
     }
 
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from balsa_base.program import output
 from balsa_launcher.wording import counted
-from balsa_tools.bench import comparison, pairing, report, samples
+from balsa_tools.bench import comparison, failover, pairing, report, samples
 from balsa_tools.bench.comparison import LATENCIES, Latency, Row
 from balsa_tools.bench.plan import Step
 from balsa_tools.bench.result import Outcome
@@ -25,6 +25,7 @@ _TEXTS = (
     "run",
     "workload",
     "store",
+    "fault",
     "ratio",
     *_LATENCY_RATIOS,
     "limited by",
@@ -43,7 +44,7 @@ def table(rows: Sequence[Row]) -> list[str]:
 
 def as_csv(rows: Sequence[Row]) -> str:
     records = []
-    for row in rows:
+    for row in comparison.by_fault(rows):
         record = comparison.document(row)
         del record["settings"]
         record["outages_s"] = " ".join(map(str, row.outages_s))
@@ -75,10 +76,13 @@ def page(rows: Sequence[Row], runs: Sequence[Outcome], verdict: parts.Verdict) -
 
 
 def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
+    has_several_faults = _has_several_faults(rows)
+    rows = comparison.by_fault(rows)
     columns = {
         "workload": [each.step.title for each in rows],
         "run": [each.run for each in rows],
         **{name: [_setting(each, name) for each in rows] for name in _varied(rows)},
+        **({"fault": [row.fault or NONE for row in rows]} if has_several_faults else {}),
         "clients": [str(each.step.clients) for each in rows],
         "per second": [_throughput(each) for each in rows],
         **{name: [_latency(row, name) for row in rows] for name in LATENCIES},
@@ -99,6 +103,17 @@ def _cells(rows: Sequence[Row]) -> tuple[list[str], list[list[str]]]:
     if pairing.STORE in columns:
         columns = {"members" if name == "stores" else name: cells for name, cells in columns.items()}
     return _headings(list(columns)), [list(each) for each in zip(*columns.values(), strict=True)]
+
+
+def _has_several_faults(rows: Sequence[Row]) -> bool:
+    return len(comparison.by_fault(rows)) > len(rows)
+
+
+def _fault_rows(rows: Sequence[Row]) -> list[tuple[str, Row]]:
+    """Return a row for each fault, with a name that tells it from the others."""
+    has_several = _has_several_faults(rows)
+    split = (row for row in comparison.by_fault(rows) if row.fault)
+    return [(f"{row}, {row.fault}" if has_several else str(row), row) for row in split]
 
 
 def _setting(row: Row, name: str) -> str:
@@ -176,8 +191,23 @@ def _notes(rows: Sequence[Row]) -> Iterator[str]:
         yield from (f"{row}, {line}." for line in operations(row.results))
         if row.run != rows[0].run and not row.baseline and not row.is_etcd:
             yield f"{row} has no baseline."
+    yield from _notes_on_faults(rows)
+
+
+def _notes_on_faults(rows: Sequence[Row]) -> Iterator[str]:
+    if _has_several_faults(rows):
+        yield "Each fault has a row. Only the outages and the p50 in the fault differ between those rows."
+    earlier_runs = (row.run for _, row in _fault_rows(rows) if row.is_of_earlier_release and row.run)
+    for run in dict.fromkeys(earlier_runs):
+        yield (
+            f"{run} is from an earlier release, whose latency during a fault omits the requests that were answered "
+            "after it. That figure cannot be compared with a newer one."
+        )
+    for name, row in _fault_rows(rows):
+        if row.failovers:
+            yield f"{name}: {failover.describe(row.failovers)}."
         if count := row.unended_outages:
-            yield f"{row}: the measurement ended during {counted(count, 'outage')}, so the true length is greater."
+            yield f"{name}: the measurement ended during {counted(count, 'outage')}, so the true length is greater."
 
 
 def _as_text(value: object) -> object:
@@ -188,11 +218,11 @@ def _outage_chart(rows: Sequence[Row]) -> Iterator[Markup]:
     """Yield a card with the distribution of each row's outages, if any has some."""
     drawn = [
         (
-            f"{row} ({counted(len(found), 'outage')})",
+            f"{name} ({counted(len(found), 'outage')})",
             f"series-{at % _COLOURS + 1}",
             [each * 1e3 for each in found],
         )
-        for at, row in enumerate(rows)
+        for at, (name, row) in enumerate(_fault_rows(rows))
         if (found := row.outages_s)
     ]
     if drawn:

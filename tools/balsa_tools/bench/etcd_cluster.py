@@ -141,6 +141,7 @@ class EtcdCluster:
     ) -> None:
         self._keeper = keeper
         self._program = program
+        self.flags = flags
         self._command = [program.path, "--logger=zap", *flags]
         self.directory = Path(json.loads(self._read_answer()))
         names = [f"store-{number}" for number in range(1, size + 1)]

@@ -37,11 +37,9 @@ def obstacles(runs: Mapping[str, Outcome], rows: Sequence[Row]) -> Iterator[str]
 def passed(rows: Sequence[Row], tolerated: float) -> str:
     """Return the line that says that the check has passed."""
     gated = comparison.gated(rows)
-    found = comparison.regressions(rows, tolerated)
-    confirmed = "confirmed " if any(each.row.step.rate or not each.is_latency for each in found) else ""
     change = "drop in throughput" + (" or rise in latency" if any(row.step.rate for row in gated) else "")
     compared = counted(len(gated), "comparison")
-    return f"The regression check passed: no {confirmed}{change} of more than {tolerated * 100:g}% in {compared}."
+    return f"The regression check passed: no {change} of more than {tolerated * 100:g}% in {compared}."
 
 
 def mismatches(rows: Sequence[Row]) -> Iterator[str]:

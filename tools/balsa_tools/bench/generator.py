@@ -3,6 +3,7 @@
 Without a rate, a client sends its next request when the last one is answered (a closed loop). At a fixed rate,
 request n is due n / rate seconds after the start and goes to the next free client. Its latency counts from when it
 was due, so a server that stalls is charged for the requests that it kept waiting (no coordinated omission).
+A request that is never sent or answered counts with the time that it has waited.
 """
 
 from __future__ import annotations
@@ -21,11 +22,12 @@ from typing import Any, NamedTuple, Self
 
 from balsa_tools.bench.connection import EXPIRED_CODES, Client, Failed
 from balsa_tools.bench.division import Part
-from balsa_tools.bench.tally import Success, Tally
+from balsa_tools.bench.tally import REFUSAL_S, Success, Tally
 
 BACKOFF_S = 0.02  # a closed loop pauses after a failure, or it would spin on a refused connection
 THROTTLED_S = 1.0  # after 429 Too Many Requests: the least that an API server's Retry-After asks for
 STOP_GRACE_S = 1.0  # for the requests that are under way when a run is interrupted
+_MAX_UNSENT_GROUPS = 10_000  # More unsent requests than this are counted in groups of neighbours.
 _MAX_LOGINS = 2  # for one request; the first new token may be another client's, and older than the restart
 
 
@@ -92,15 +94,28 @@ class Pace:
     warm_up_s: float = 0.0
     rate: float = 0.0  # per second, of all clients together; 0: as fast as they are answered
     max_requests: float = math.inf  # the measurement ends early after this many requests
+    samples_per_request: int = 1  # A watched write has one latency for each watcher.
 
     def tally(self, start_s: float) -> Tally:
         """Return an empty tally for a measurement whose warm-up begins at `start_s`."""
         return Tally(start_s + self.warm_up_s, self.seconds, self.rate, self.warm_up_s)
 
-    def unsent(self, seconds: float, sent: int) -> int:
-        """Return how many requests were due and not sent in a measurement that has lasted `seconds`."""
-        due = min(math.ceil(round((self.warm_up_s + seconds) * self.rate, 6)), self.max_requests)
-        return max(0, int(due) - sent)
+    def count_unsent(self, tally: Tally, sent: int, now_s: float) -> int:
+        """Add to an ended tally the wait of each request that was due and not sent, and return their number."""
+        if not self.rate or not tally.seconds:
+            return 0
+        # Requests are sent in the order in which they are due, so the unsent ones are the last.
+        first = max(sent, self._due_within(self.warm_up_s))
+        end = int(min(self._due_within(self.warm_up_s + tally.seconds), self.max_requests))
+        group_size = max(1, math.ceil((end - first) / _MAX_UNSENT_GROUPS))
+        for ticket in range(first, end, group_size):
+            count = min(group_size, end - ticket)
+            due_s = tally.from_s - self.warm_up_s + (ticket + count - 1) / self.rate
+            tally.give_up(due_s, max(now_s, tally.to_s), count * self.samples_per_request)
+        return max(0, end - first)
+
+    def _due_within(self, seconds: float) -> int:
+        return math.ceil(round(seconds * self.rate, 6))
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,16 +130,19 @@ class Measured:
     cpu_share: float
     busy_share: float
     worker_cpu_shares: tuple[float, ...] = ()
+    freed_s: float = 0.0  # Unsent requests waited until the first client stopped sending at this time.
 
     @classmethod
-    def combined(cls, parts: Sequence[Measured], tally: Tally, pace: Pace, was_stopped: bool) -> Self:
+    def combined(cls, parts: Sequence[Measured], tally: Tally, pace: Pace) -> Self:
         """Combine the measurements of several processes in a tally that has counted nothing yet."""
         tally.end(max(part.tally.to_s for part in parts))
         for part in parts:
             tally.add_counts(part.tally)
         sent, cpu_shares = sum(part.sent for part in parts), tuple(part.cpu_share for part in parts)
-        unsent = 0 if was_stopped else pace.unsent(tally.seconds, sent)
-        return cls(tally, sent, unsent, max(cpu_shares), max(part.busy_share for part in parts), cpu_shares)
+        freed_s = min(part.freed_s for part in parts)
+        unsent = pace.count_unsent(tally, sent, freed_s)
+        busy_share = max(part.busy_share for part in parts)
+        return cls(tally, sent, unsent, max(cpu_shares), busy_share, cpu_shares, freed_s)
 
 
 class Sent(NamedTuple):
@@ -161,6 +179,8 @@ class Generator:
         self.started, self.ended = asyncio.Event(), asyncio.Event()
         self._start_s = 0.0
         self._sent = self._sent_by_all = 0
+        self._freed_s = math.inf
+        self._is_alone = peers is None
 
     @property
     def succeeded(self) -> int:
@@ -218,10 +238,11 @@ class Generator:
                 finished.result()  # a client's crash must be raised, not mistaken for a slow server
         finally:
             await cancel(stopped, finished)
-        unsent = 0 if self._stop.is_set() else self._pace.unsent(tally.seconds, self._sent)
-        return Measured(
-            tally, self._sent, unsent, cpu_s / elapsed_s, min(1.0, (cpu_s + waited_s) / elapsed_s)
-        )
+        freed_s = min(self._freed_s, monotonic())
+        # With several processes, only their parent knows which requests nobody has sent.
+        unsent = self._pace.count_unsent(tally, self._sent, freed_s) if self._is_alone else 0
+        busy_share = min(1.0, (cpu_s + waited_s) / elapsed_s)
+        return Measured(tally, self._sent, unsent, cpu_s / elapsed_s, busy_share, freed_s=freed_s)
 
     async def _finish(self, sending: asyncio.Future[Any]) -> None:
         await sending
@@ -240,19 +261,26 @@ class Generator:
                     await asyncio.sleep(due_s - began_s)
                 if due_s >= tally.to_s:
                     await asyncio.sleep(tally.to_s - monotonic())
-                    return
+                    break
                 began_s = min(due_s, monotonic())  # a timer may be early by half a millisecond
             self._sent += 1
             sent_s = monotonic() if rate else began_s
             try:
                 operation = await request(client, next(load.numbers), began_s)
+            except asyncio.CancelledError:
+                tally.give_up(began_s, monotonic(), self._pace.samples_per_request)
+                raise
             except Failed as error:
-                tally.fail(error.kind, monotonic())
+                failed_s = monotonic()
+                tally.fail(error.kind, failed_s)
+                if failed_s - began_s >= REFUSAL_S:
+                    tally.give_up(began_s, failed_s, self._pace.samples_per_request)
                 pause_s = THROTTLED_S if error.code == HTTPStatus.TOO_MANY_REQUESTS else BACKOFF_S
                 await asyncio.sleep(0 if rate else min(pause_s, tally.to_s - monotonic()))
             else:
                 if not load.counts_itself:
                     tally.succeed(began_s, client.answered_s(), sent_s, operation)
+        self._freed_s = min(self._freed_s, monotonic())
 
     async def _request_with_login(self, client: Client[Any], number: int, began_s: float) -> str | None:
         """Send a request, and repeat it with a new token if needed, as etcd's clients do. A restarted member has

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsa_launcher.wording import counted
-from balsa_tools.bench import text, verdict
+from balsa_tools.bench import failover, text, verdict
 from balsa_tools.bench.plan import Step
-from balsa_tools.bench.result import PERCENTILES, Outcome, Result
+from balsa_tools.bench.result import PERCENTILES, Outcome, Result, Stall
 from balsa_tools.bench.samples import supports
 from balsa_tools.report import page as parts
 from balsa_tools.report.chart import (
@@ -71,7 +71,7 @@ def _curves(outcome: Outcome, baseline: Outcome | None) -> Iterator[Markup]:
         if len(results) < 2:
             continue
         others = list(filter(None, (baseline.result_of(each.step) for each in results))) if baseline else []
-        others = [each for each in others if each.supported_ms("p99")]
+        others = [other for other in others if other.supported_ms("p99") and not other.omits_waits]
         drawn = [_curve("this run", "series-1", results)]
         drawn += [_curve("baseline", "baseline", others)] if others else []
         yield latency_over_throughput(step, results[0].unit, drawn)
@@ -108,6 +108,9 @@ def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
         yield _operations(result)
     if result.faults:
         yield _faults(result)
+    for impact in result.faults:
+        if impact.failover:
+            yield parts.note(f"{impact.fault}: {failover.describe([impact.failover])}.")
     if result.objectives:
         objectives = (
             (
@@ -190,8 +193,8 @@ def _charts(result: Result, other: Result | None) -> Markup:
     shades += [Band("election", each.at_s, each.at_s, str(each)) for each in result.elections]
     elections = [Band("election", each.at_s, each.at_s, str(each), each.leader) for each in result.elections]
     pauses = [
-        Band("outage", each.pause_from_s, each.pause_from_s + each.pause_s, duration(each.pause_s * 1e3))
-        for each in result.faults
+        Band("outage", stall.from_s, stall.to_s, duration((stall.to_s - stall.from_s) * 1e3))
+        for stall in _stalls(result)
     ]
     lanes = (
         axis.lane("fault", [axis.band(Band("fault", each.from_s, each.to_s, each.fault, each.fault))])
@@ -208,6 +211,15 @@ def _charts(result: Result, other: Result | None) -> Markup:
         axis.labels(),
         class_="charts",
     )
+
+
+def _stalls(result: Result) -> Iterator[Stall]:
+    """Yield all stalls, and each fault's longest pause if that was too short to be one of them."""
+    yield from result.stalls
+    for impact in result.faults:
+        middle_s = impact.pause_from_s + impact.pause_s / 2
+        if not any(stall.from_s <= middle_s <= stall.to_s for stall in result.stalls):
+            yield Stall(impact.pause_from_s, impact.pause_from_s + impact.pause_s)
 
 
 def _operations(result: Result) -> Markup:

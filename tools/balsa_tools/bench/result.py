@@ -11,6 +11,7 @@ from itertools import pairwise
 import msgspec
 
 from balsa_tools.bench import pairing
+from balsa_tools.bench.failover import Failover
 from balsa_tools.bench.generator import Measured
 from balsa_tools.bench.histogram import Histogram
 from balsa_tools.bench.plan import ALL_MEMBERS, ROTATE, SCRAMBLED, SERIALIZABLE, WORKLOADS, BadUsage, Step
@@ -24,15 +25,18 @@ _FORMAT_WITH_READ_OPTIONS = 2  # a reader of format 1 would take such steps for 
 _FORMAT_WITH_CLIENT_OPTIONS = 3  # Its steps may choose members, connections and the size of keys.
 _FORMAT_WITH_ETCD = 4  # It may have results of `--with-etcd`, and steps with the scrambled distribution.
 _FORMAT_WITH_RANGES = 5  # Its steps may have ranges of sizes, and may rotate among members.
+_FORMAT_WITH_WAITS = 6  # Its latencies include the requests that were stalled or never served.
+_NEGLIGIBLE_SHARE = 0.001  # So few missing samples hardly move the p99.
 BUSY_LOAD = 1.5  # the load average per core at which a machine counts as busy
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
+OMITS_WAITS = "is from an earlier release, which left out the requests that were never sent or answered"
 POINT_SAMPLES = 25  # slices are merged until a point has this many samples
 LEAST_POINTS = 20  # merging stops before fewer than this many points remain
 
 
 class Point(msgspec.Struct):
-    """A stretch of a measurement. It has no latencies if nothing succeeded in it."""
+    """A stretch of a measurement. Its latencies are those of the requests that began in it, if there are any."""
 
     from_s: float
     to_s: float
@@ -57,7 +61,16 @@ class Impact(msgspec.Struct):
     after_per_s: float | None
     later_pause_from_s: float = 0.0
     later_pause_s: float = 0.0
-    during_latency_ms: dict[str, float] = {}  # the percentiles that the answers during the fault support
+    during_latency_ms: dict[str, float] = {}  # the percentiles that the fault's requests support
+    planned: str | None = None  # This is the text of `--fault`. Earlier releases did not save it.
+    failover: Failover | None = None  # This is set if the fault has struck the store's leader.
+
+
+class Stall(msgspec.Struct):
+    """A notable time without a success."""
+
+    from_s: float
+    to_s: float
 
 
 class Comparison(msgspec.Struct):
@@ -105,7 +118,7 @@ class Result(msgspec.Struct, kw_only=True):
     seconds: float
     succeeded: int
     per_s: float
-    latency_ms: dict[str, float]  # by the names of PERCENTILES; empty if nothing succeeded
+    latency_ms: dict[str, float]  # by the names of PERCENTILES; empty if there are no samples
     first_ms: float | None = None
     failed: int
     errors: dict[str, int]
@@ -131,6 +144,16 @@ class Result(msgspec.Struct, kw_only=True):
     operations: dict[str, OperationResult] = {}
     clients_by_role: dict[str, int] = {}
     store_version: str = ""  # With `--with-etcd`, this is the version of the store that `settings` names.
+    stalls: list[Stall] = []  # They are recorded only in a measurement with faults.
+    # This many of the `samples` are waits of requests that were never served. Earlier releases left such requests
+    # out, and counted a latency at the time of the answer. Their results have None here.
+    unserved: int | None = None
+
+    @property
+    def omits_waits(self) -> bool:
+        """Tell whether an earlier release has left requests out of these latencies that would count today."""
+        omitted = self.unsent + self.failed
+        return self.unserved is None and bool(self.step.rate) and omitted > _NEGLIGIBLE_SHARE * self.succeeded
 
     def supported_ms(self, name: str) -> float | None:
         """Return a percentile of the latency, or None if there were too few requests for it."""
@@ -168,8 +191,10 @@ class Outcome(msgspec.Struct, kw_only=True):
         return next((each for each in self.results if each.step == step and each.succeeded), None)
 
 
-def format_of(steps: Sequence[Step], with_etcd: bool = False) -> int:
+def format_of(steps: Sequence[Step], with_etcd: bool = False, has_faults: bool = False) -> int:
     """Return the oldest format that can hold the results of these steps."""
+    if has_faults or any(step.rate for step in steps):
+        return _FORMAT_WITH_WAITS
     if any(step.max_size_bytes or step.max_key_bytes or step.members == ROTATE for step in steps):
         return _FORMAT_WITH_RANGES
     if with_etcd or any(step.distribution == SCRAMBLED for step in steps):
@@ -194,14 +219,19 @@ def of(
 ) -> Result:
     tally = measured.tally
     succeeded = tally.succeeded
+    latencies = Histogram(slice_.latencies for slice_ in tally.slices)
     return Result(
         step=step,
         unit=unit,
         seconds=round(tally.seconds, 3),
         succeeded=succeeded,
         per_s=round(succeeded / tally.seconds, 2) if tally.seconds else 0.0,
-        latency_ms=percentiles_ms(Histogram(each.latencies for each in tally.slices)),
-        samples=sum(len(each.latencies) for each in tally.slices),
+        latency_ms=percentiles_ms(latencies),
+        samples=len(latencies),
+        unserved=latencies.unserved,
+        stalls=[Stall(round(span.from_s, 3), round(span.to_s, 3)) for span in tally.stalls()]
+        if blows
+        else [],
         first_ms=None if first_s is None else round(first_s * 1e3, 3),
         failed=tally.errors.total(),
         errors=dict(tally.errors.most_common()),
@@ -224,7 +254,7 @@ def compare(ours: Result, baseline: Outcome, target: str = "") -> Comparison | N
     if theirs is None or not theirs.per_s:
         return None
     our_p99, their_p99 = ours.supported_ms("p99"), theirs.supported_ms("p99")
-    p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 else None
+    p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 and not theirs.omits_waits else None
     clusters = pairing.conditions(target, ours.settings), pairing.conditions(baseline.target, theirs.settings)
     return Comparison(
         theirs.per_s,
@@ -241,6 +271,8 @@ def _differences(ours: Result, theirs: Result, baseline: Outcome) -> Iterator[st
         yield f"the baseline had {then}, and this run {now}"
     elif theirs.failed and not theirs.faults:
         yield f"{theirs.failed:,} requests of the baseline failed"
+    if theirs.omits_waits:
+        yield f"the latencies cannot be compared, because the baseline {OMITS_WAITS}"
     if (ours.late_events is None) != (theirs.late_events is None):
         which = "this run" if ours.late_events is None else "the baseline"
         yield f"{which} counted only until the pods were ready, and not until the last event"
@@ -330,8 +362,10 @@ def decode(data: bytes, name: str) -> Outcome:
     BadUsage."""
     try:
         document = json.loads(data)
-        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_RANGES + 1):
-            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads 1 to 5")
+        if (written := document["balsa_bench"]) not in range(FORMAT, _FORMAT_WITH_WAITS + 1):
+            raise BadUsage(
+                f"{name} has format {written}, and this version of Balsa reads 1 to {_FORMAT_WITH_WAITS}"
+            )
         outcome = msgspec.convert(document, Outcome)
     except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
         raise BadUsage(f"{name} was not written by `balsa bench --save`") from error

@@ -35,7 +35,7 @@ from balsa_tools.bench.budget import Budget
 from balsa_tools.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from balsa_tools.bench.connection import Failed
 from balsa_tools.bench.etcd_faults import EtcdFaults
-from balsa_tools.bench.faults import Faults, FaultSchedule, in_force
+from balsa_tools.bench.faults import Faults, FaultSchedule, PlannedFault, in_force
 from balsa_tools.bench.generator import Generator, Load, Measured, Pace, cancel
 from balsa_tools.bench.key_space import KeySpace
 from balsa_tools.bench.namespace import Namespace
@@ -47,7 +47,6 @@ from balsa_tools.bench.worker import Job
 from balsa_tools.bench.workers import Workers
 from balsa_tools.chaos.probes import owner
 from balsa_tools.chaos.results import elections
-from balsa_tools.chaos.syntax.planned import Entry
 from balsa_tools.report.chart import number
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -60,7 +59,7 @@ class Settings:
     steps: Sequence[Step]
     seconds: float
     warm_up_s: float
-    faults: Sequence[Entry]
+    faults: Sequence[PlannedFault]
     image: str  # If this is empty, the target's default is used.
     max_write_bytes: int = 0
     processes: int = 0  # With 0, the number is chosen for each step.
@@ -248,7 +247,9 @@ class Run:
         if load.fill_bytes + load.write_bytes * (settings.requests or 1) > allowance_bytes:
             raise ClusterError(f"it would write {budget.exceeded(allowance_bytes)}")
         most = (allowance_bytes - load.fill_bytes) // load.write_bytes if load.write_bytes else math.inf
-        pace = Pace(step.clients, settings.seconds, settings.warm_up_s, step.rate, most)
+        pace = Pace(
+            step.clients, settings.seconds, settings.warm_up_s, step.rate, most, max(1, step.watchers)
+        )
         if settings.requests:
             pace = replace(pace, seconds=math.inf, warm_up_s=0.0, max_requests=settings.requests)
         job = Job(step, place, image, pace, measures_outages=bool(faults))
@@ -263,7 +264,7 @@ class Run:
         self._budget.spent_bytes += measured.sent * load.write_bytes
         found = result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
         found.clients_by_role = clients_by_role
-        self._add_context(found, measured)
+        self._add_context(found, measured, faults)
         self._outcome.results.append(found)
         self._measured(found)
         if measured.sent >= most and not settings.requests:
@@ -281,8 +282,8 @@ class Run:
         view = await place.view(chosen, step.key_bytes, step.max_key_bytes)
         return view, members.clients_by_role(chosen, step)
 
-    def _add_context(self, found: Result, measured: Measured) -> None:
-        """Add to a result what limited it, and the elections during it."""
+    def _add_context(self, found: Result, measured: Measured, faults: FaultSchedule | None) -> None:
+        """Add to a result what limited it, the elections during it, and what is known about its faults."""
         if len(self._readings) == 2 and found.seconds:
             before, after = self._readings
             shares, has_reached_rate = (
@@ -294,6 +295,8 @@ class Run:
             )
             found.cluster_cpu_shares = {name: round(share, 3) for name, share in shares.cpu.items()}
         began = time() - (monotonic() - measured.tally.from_s)
+        if faults:
+            faults.annotate(found.faults, began)
         if own := self._target.own:
             found.elections = elections.during(own.home, began, found.seconds)
         elif etcd := self._target.temporary_etcd:

@@ -2,12 +2,19 @@
 
     warm-up: nothing counts │ from_s   everything counts   to_s │ late answers count for latency, not for throughput
 
-Without the late ones, the requests that hang at the end would be missing from the percentiles. A measurement
-of infinite length lasts until `end` is called, and doubles the length of its slices whenever they are used up.
+Without the late ones, the requests that hang at the end would be missing from the percentiles.
+
+A success or an error counts in the slice in which it happened. A latency counts in the slice in which its request
+was due, or without a rate, was sent. At a fixed rate, each request that was due between `from_s` and `to_s` has a
+latency, even if it was never sent or answered. The only exception is a request that was refused at once.
+
+A measurement of infinite length lasts until `end` is called, and doubles the length of its slices
+when they are used up.
 """
 
 from __future__ import annotations
 
+import heapq
 import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
@@ -19,6 +26,10 @@ from balsa_tools.bench.histogram import Histogram
 SLICE_S = 0.1  # the shortest slice
 MAX_SLICES = 240
 MAX_ERROR_KINDS = 16
+STALL_S = 0.25  # An outage of at least this length is a stall.
+MAX_STALLS = 1000  # If there are more stalls, the shortest are dropped.
+REFUSAL_S = 0.1  # A request that fails sooner was refused, so its wait says nothing about the latency.
+_ROUNDING_S = 1e-6  # A request that is due exactly at the beginning of a slice belongs to that slice.
 OTHER, MISSING = "other", "event missing"  # kinds of errors
 
 # A success is the time of an answer, and the time at which its request was sent.
@@ -50,6 +61,8 @@ class Tally:
         # If this is a list, the successes are collected in it, and another tally finds the outages.
         self.successes: list[Success] | None = None
         self.last_success_s = from_s
+        self._is_paced = bool(rate)
+        self._stalls: list[tuple[float, outages.Span]] = []  # This is a heap, ordered by length.
         self._account = outages.PacedAccount(0.0, -warm_up_s, 1 / rate) if rate else outages.Account(0.0)
 
     @property
@@ -66,23 +79,34 @@ class Tally:
         """Count a success. Its request was due at `began_s`, and was sent then unless `sent_s` is given."""
         if now_s < self.from_s:
             return
-        slice_ = self._slice(now_s)
-        slice_.latencies.add(now_s - began_s)
-        if operation:
-            self.operations[operation].latencies.add(now_s - began_s)
-            self.operations[operation].succeeded += now_s <= self.to_s
+        if self._belongs(began_s):
+            self._slice_of_request(began_s).latencies.add(now_s - began_s)
+            if operation:
+                self.operations[operation].latencies.add(now_s - began_s)
         if now_s <= self.to_s:
-            self._count_successes(slice_, 1, now_s, sent_s or began_s)
+            if operation:
+                self.operations[operation].succeeded += 1
+            self._count_successes(self._slice(now_s), 1, now_s, sent_s or began_s)
 
     def succeed_together(self, began_s: Sequence[float], now_s: float) -> None:
         """Count several successes that arrived in one message, such as the events of a watch response."""
         if now_s < self.from_s or not began_s:
             return
-        slice_ = self._slice(now_s)
-        for each_s in began_s:
-            slice_.latencies.add(now_s - each_s)
+        for due_s in filter(self._belongs, began_s):
+            self._slice_of_request(due_s).latencies.add(now_s - due_s)
         if now_s <= self.to_s:
-            self._count_successes(slice_, len(began_s), now_s, max(began_s))
+            self._count_successes(self._slice(now_s), len(began_s), now_s, max(began_s))
+
+    def give_up(self, due_s: float, now_s: float, count: int = 1) -> None:
+        """Count the wait of requests that were due at a fixed rate, and will never be served."""
+        if self._is_paced and self._belongs(due_s):
+            self._slice_of_request(due_s).latencies.add_unserved(now_s - due_s, count)
+
+    def _belongs(self, began_s: float) -> bool:
+        return not self._is_paced or began_s + _ROUNDING_S >= self.from_s
+
+    def _slice_of_request(self, began_s: float) -> Slice:
+        return self._slice(max(began_s + _ROUNDING_S, self.from_s))
 
     def _count_successes(self, slice_: Slice, count: int, now_s: float, sent_s: float) -> None:
         slice_.succeeded += count
@@ -99,6 +123,10 @@ class Tally:
         ended = self._account.succeed(sent_s - self.from_s, now_s - self.from_s)
         if ended and ended.length_s > slice_.pause_s:
             slice_.pause_s, slice_.pause_end_s = ended.length_s, ended.to_s
+        if ended and ended.length_s >= STALL_S:
+            heapq.heappush(self._stalls, (ended.length_s, ended))
+            if len(self._stalls) > MAX_STALLS:
+                heapq.heappop(self._stalls)
         self.last_success_s = now_s
 
     def fail(self, kind: str, now_s: float, count: int = 1) -> None:
@@ -132,6 +160,11 @@ class Tally:
         ended = (outages.Span(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices)
         return outages.longest([*ended, self._account.lasting(self.seconds)], from_s, to_s, begun_by_s)
 
+    def stalls(self) -> list[outages.Span]:
+        """List the stalls in the order of their times, including one that has lasted until the end."""
+        spans = [*(span for _, span in self._stalls), self._account.lasting(self.seconds)]
+        return sorted(span for span in outages.within(spans, 0, self.seconds) if span.length_s >= STALL_S)
+
     def per_s(self, from_s: float, to_s: float) -> float | None:
         """Return the successful requests per second between two times of the measurement, over the whole time
         slices in that span, or None if it has none."""
@@ -139,8 +172,17 @@ class Tally:
         return sum(each.succeeded for each in inside) / (len(inside) * self.slice_s) if inside else None
 
     def latencies(self, from_s: float, to_s: float) -> Histogram:
-        """Return the latencies of the answers that came between two times of the measurement."""
-        return Histogram(each.latencies for each in self._between(from_s, to_s))
+        """Return the latencies of the requests that were due between two times of the measurement. Without a
+        rate, the requests that were already waiting count too, since a stall keeps their clients from sending more.
+        """
+        position = round(from_s / self.slice_s, 6)
+        first_whole = math.ceil(position)
+        # A request of an earlier slice counts if its latency shows that it was still waiting after `from_s`.
+        waiting = (
+            self.slices[number].latencies.above((first_whole - number) * self.slice_s)
+            for number in range(int(position) if self._is_paced else 0, min(first_whole, len(self.slices)))
+        )
+        return Histogram([*waiting, *(slice_.latencies for slice_ in self._between(from_s, to_s))])
 
     def _between(self, from_s: float, to_s: float) -> list[Slice]:
         return self.slices[math.ceil(round(from_s / self.slice_s, 6)) : int(round(to_s / self.slice_s, 6))]

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from statistics import median
 
 from balsa_launcher.wording import counted
-from balsa_tools.bench import verdict
+from balsa_tools.bench import failover, verdict
 from balsa_tools.bench.plan import Step
 from balsa_tools.bench.result import Impact, Objective, Outcome, Result
 from balsa_tools.report.chart import duration, number
@@ -52,6 +52,10 @@ class Table:
                     f"{name} {duration(during[name])}" for name in ("p50", "p99", "max") if name in during
                 )
                 yield f"    latency during it: {', '.join(known)}"
+            if impact.failover:
+                yield f"    {failover.describe([impact.failover])}"
+        if len(result.stalls) > 1:
+            yield f"  {stalls(result)}"
         if result.errors:
             yield f"  errors: {verdict.errors(result)}"
 
@@ -73,6 +77,11 @@ def operations(repeats: Sequence[Result]) -> Iterator[str]:
             if all(percentile in figures.latency_ms for figures in found)
         )
         yield f"{name}: {count:,} ({count / total:.1%}), {number(median(per_s))} per second{latencies}"
+
+
+def stalls(result: Result) -> str:
+    total_s = sum(stall.to_s - stall.from_s for stall in result.stalls)
+    return f"{counted(len(result.stalls), 'stall')}, {duration(total_s * 1e3)} in total"
 
 
 def latency(result: Result, name: str) -> str:

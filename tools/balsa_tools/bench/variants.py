@@ -30,7 +30,7 @@ from balsa_launcher.components import COMPONENTS
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.faults.kinds import MAX_LEASE_S, Fault
 from balsa_launcher.home import HOME_VARIABLE, NAME_VARIABLE, Home, clusters_directory
-from balsa_tools.bench import pairing
+from balsa_tools.bench import failover, pairing
 from balsa_tools.bench.plan import BadUsage
 from balsa_tools.chaos.syntax.words import BadPlan, seconds
 
@@ -38,6 +38,7 @@ MAX_VARIANTS = 64
 _DELAYS = {"disk-delay": "slow-disk", "network-delay": "slow-network"}  # with the kinds of their faults
 _MAX_DELAY_S = 0.5  # a store that is slower counts as not answering
 _FSYNC = "fsync"
+_FAILOVER = "failover"
 _ELECTION, _HEARTBEAT = "store.election-timeout", "store.heartbeat-interval"
 _PLACE = re.compile(r"(?:dir|directory|root|file|path|config|urls?|address|servers?|endpoints?)=|[/:]")
 
@@ -119,7 +120,8 @@ def _delay_s(text: str) -> float:
 def is_of_store(variant: Variant) -> bool:
     """Tell whether these settings concern only the store."""
     return all(
-        each in (pairing.STORE, "stores", _FSYNC, *_DELAYS) or each.startswith("store.") for each in variant
+        each in (pairing.STORE, "stores", _FSYNC, _FAILOVER, *_DELAYS) or each.startswith("store.")
+        for each in variant
     )
 
 
@@ -136,7 +138,7 @@ def flags_of(variant: Variant) -> list[str]:
 
 def with_etcd(variants: Sequence[Variant], size: int) -> list[Variant]:
     """Return each variant for etcd and for Balsa, with `size` members unless that is varied. Raises BadUsage."""
-    supported = ("stores", _FSYNC, _ELECTION, _HEARTBEAT)
+    supported = ("stores", _FSYNC, _FAILOVER, _ELECTION, _HEARTBEAT)
     if others := [name for name in variants[0] if name not in supported]:
         raise BadUsage(
             f"--with-etcd cannot give etcd the setting {others[0]}; it can vary {', '.join(supported)}"
@@ -153,6 +155,14 @@ def etcd_flags(variant: Variant) -> list[str]:
     of_store = "--flag=store="
     flags = [flag.removeprefix(of_store) for flag in flags_of(variant) if flag.startswith(of_store)]
     return [*flags, "--unsafe-no-fsync"] if variant.get(_FSYNC) == "off" else flags
+
+
+def failover_of(variant: Variant) -> failover.Failover:
+    """Return how a cluster with these settings replaces its store's leader."""
+    if variant.get(pairing.STORE) == pairing.ETCD:
+        return failover.from_flags(etcd_flags(variant), failover.ETCD)
+    usual = "timeout" if variant.get("strict") == "on" else failover.QUICK
+    return failover.from_flags(etcd_flags(variant), variant.get(_FAILOVER, usual))
 
 
 def remarks(variant: Variant) -> list[str]:

@@ -10,15 +10,14 @@ from balsa_launcher.errors import EXIT_INTERRUPTED
 from balsa_launcher.wording import counted
 from balsa_tools.bench.limits import GENERATOR
 from balsa_tools.bench.result import Impact, Outcome, Result
-from balsa_tools.bench.tally import MISSING
+from balsa_tools.bench.tally import MISSING, STALL_S
 from balsa_tools.report.chart import duration, number
 from balsa_tools.report.page import BAD, GOOD, WARNING, Verdict
 
-EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE = range(3)
+EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE, EXIT_INCONCLUSIVE = range(4)
 SATURATED_SHARE = 0.9  # the generator is saturated if it ran or waited for a core for this share of the time
 BEHIND_SHARE = 0.01  # the generator is behind if this share of the due requests was never sent
 RECOVERED_SHARE = 0.5  # throughput has recovered at this share of its level before a fault
-_NOTABLE_PAUSE_S = 0.25
 _WHOLE_FAULT_SHARE = 0.8  # A pause of this share of a fault's length has lasted throughout the fault.
 _STORE_LEADER = re.compile(
     r"store-\S+ \(the leader\)$"
@@ -64,6 +63,7 @@ def of_comparison(
     obstacles: Sequence[str] = (),
     warnings: Sequence[str] = (),
     is_only_latency: bool = False,
+    undecided: Sequence[str] = (),
 ) -> Verdict:
     """Return the verdict on a comparison of runs, by their names. One of them may just have been `measured`."""
     own = of(measured) if measured else Verdict(GOOD, "Compared", f"{counted(len(runs), 'saved run')}.")
@@ -73,11 +73,13 @@ def of_comparison(
         for why in _unlike(each, next(iter(runs.values())), is_saved=each is not measured)
     ]
     doubts += warnings
-    findings = [*regressions, *obstacles, *own.findings, *doubts]
+    findings = [*regressions, *obstacles, *undecided, *own.findings, *doubts]
     if (regressions or obstacles) and own.tone != BAD and not (measured and measured.interrupted):
         figure = "Latency" if is_only_latency else "Throughput"
         headline = f"{figure} has regressed" if regressions else "A regression cannot be ruled out"
         return Verdict(BAD, headline, own.summary, findings)
+    if undecided and own.tone != BAD and not (measured and measured.interrupted):
+        return Verdict(WARNING, "The regression check is inconclusive", own.summary, findings)
     if doubts and own.tone == GOOD:
         return Verdict(WARNING, f"{own.headline}, but read the figures with care", own.summary, findings)
     return Verdict(own.tone, own.headline, own.summary, findings)
@@ -122,7 +124,13 @@ def failure(result: Result) -> str:
         return f"failed with {errors(result)}"
     if missed := _missed(result):
         return "; ".join(missed)
-    return "" if result.latency_ms or not result.seconds else "nothing succeeded"
+    return "" if _has_answers(result) or not result.seconds else "nothing succeeded"
+
+
+def _has_answers(result: Result) -> bool:
+    # An overloaded server may still be answering the requests of the warm-up, which have no latency.
+    has_only_waits = bool(result.unserved) and result.unserved == result.samples
+    return bool(result.latency_ms) and (bool(result.succeeded) or not has_only_waits)
 
 
 def _missed(result: Result) -> list[str]:
@@ -185,6 +193,12 @@ def _doubts(result: Result) -> Iterator[str]:
             f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
             "Use more --clients, or a lower --rate if the target is saturated"
         )
+    if result.unserved and result.unserved >= BEHIND_SHARE * (result.samples or 0):
+        by_operation = ", and the figures of each operation omit those requests" if result.operations else ""
+        yield (
+            f"the latencies are lower bounds, because {result.unserved:,} of {result.samples:,} samples are the "
+            f"waits of requests that were never served{by_operation}"
+        )
     for each in result.compared.differences if result.compared else ():
         yield f"the runs had different conditions: {each}"
     for impact in result.faults:
@@ -193,14 +207,14 @@ def _doubts(result: Result) -> Iterator[str]:
                 f"the fault ended after {duration((impact.to_s - impact.from_s) * 1e3)}, before a new leader was "
                 "elected. So this outage does not measure a failover; use a longer fault or more --seconds"
             )
-        if impact.later_pause_s >= _NOTABLE_PAUSE_S:
+        if impact.later_pause_s >= STALL_S:
             pause = f"{duration(impact.later_pause_s * 1e3)} at {impact.later_pause_from_s:.1f} s"
             yield f"a longer pause, of {pause}, came after the fault had ended, and may have another cause"
-    if result.faults and 0 < result.step.rate <= 1 / _NOTABLE_PAUSE_S:
+    if result.faults and 0 < result.step.rate <= 1 / STALL_S:
         yield f"at this rate, an outage is known only to within {duration(1e3 / result.step.rate)}"
     if result.faults and MISSING in result.errors:
         yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
-    if result.latency_ms and not result.succeeded and not result.step.phase:
+    if _has_answers(result) and not result.succeeded and not result.step.phase:
         yield "no response arrived during the measurement; increase --seconds"
 
 

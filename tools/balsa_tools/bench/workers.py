@@ -69,7 +69,7 @@ class Workers:
             # A worker reports its open leases only when it finishes.
             if not parts and self._load.grants_leases and isinstance(self._job.place, KeySpace):
                 await self._job.place.find_leases()
-        return Measured.combined(parts, self._load.tally, self._job.pace, self._stop.is_set())
+        return Measured.combined(parts, self._load.tally, self._job.pace)
 
     async def _spawn(self, index: int, counters: list[int]) -> _Worker:
         ours, theirs = socket.socketpair()

@@ -123,7 +123,7 @@ class ClusterLoad:
             async with load:
                 await Generator(load, Pace(START_CLIENTS, seconds, rate=START_RATE), self._stop).run()
             latencies = Histogram(each.latencies for each in load.tally.slices)
-            started.count = len(latencies)
+            started.count = len(latencies) - latencies.unserved
 
         found = await self._measured(
             step, 0, started, task := asyncio.create_task(start_pods()), ends_with=task

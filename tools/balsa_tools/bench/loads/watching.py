@@ -85,7 +85,8 @@ class Watchers:
     async def settle(self) -> None:
         """Wait for the watch events that have not arrived yet, count those that never do as failures, and
         reset the counts for the next measurement."""
-        missing, changed_s = self._missing(), monotonic()
+        all_written_s = monotonic()
+        missing, changed_s = self._missing(), all_written_s
         while missing and monotonic() - changed_s < QUIET_S:
             await asyncio.sleep(SETTLE_INTERVAL_S)
             if self._missing() != missing:
@@ -94,6 +95,7 @@ class Watchers:
             task.result()
         if missing:
             self._load.tally.fail(MISSING, monotonic(), missing)
+            self._load.tally.give_up(all_written_s, monotonic(), missing)
         self.written = 0
         for each in self._all:
             each.events = 0

@@ -40,6 +40,7 @@ exit status:
   0    the benchmark succeeded
   1    the run or its cleanup failed, requests failed, or an objective or --max-regression was not met
   2    the arguments are invalid
+  3    --max-regression is inconclusive: a change beyond the limit may be noise, or cannot be compared
   130  the run was interrupted
 """
 
@@ -59,8 +60,8 @@ def arguments(parser: ArgumentParser) -> None:
     add("--csv", metavar="FILE", help="write the table as CSV")
     add = parser.add_argument_group("comparisons").add_argument
     text = (
-        "measure a temporary cluster for each value. SETTING is a balsa up setting (stores=1,3,5), "
-        "a component's flag (store.election-timeout=300,1000), disk-delay=0,5ms, "
+        "measure a temporary cluster for each value. SETTING is a balsa up setting (stores=1,3,5 or "
+        "failover=quick,etcd), a component's flag (store.election-timeout=300,1000), disk-delay=0,5ms, "
         "network-delay=0,5ms or fsync=on,off; repeatable"
     )
     add("--vary", action="append", default=[], metavar="SETTING=V,...", help=text)
@@ -76,7 +77,7 @@ def arguments(parser: ArgumentParser) -> None:
     add("--saved", nargs="+", default=[], metavar="FILE", help="compare saved results without measuring")
     text = (
         "fail if throughput drops by more than this percentage, if latency at a fixed --rate rises by more, "
-        "or if either run failed. A change that may be noise only causes a warning"
+        "or if either run failed. If such a change may be noise, exit with status 3"
     )
     add("--max-regression", type=_percent, metavar="PERCENT", help=text)
     add = parser.add_argument_group(
@@ -178,7 +179,7 @@ def _load_arguments(parser: ArgumentParser) -> None:
         ),
     ):
         add(flag, type=parse, metavar=metavar, help=text)
-    text = "inject a fault as balsa chaos does, such as 'kill store leader'; repeatable"
+    text = "inject a fault as balsa chaos does, such as 'kill store leader' or 'pause store follower'; repeatable"
     add("--fault", action="append", default=[], help=text)
 
 

@@ -22,6 +22,7 @@ import uvloop
 
 from balsa_base.program import input_files, output
 from balsa_base.program.redaction import redacted
+from balsa_launcher import health
 from balsa_launcher.errors import NO_API, ClusterError
 from balsa_launcher.home import Home
 from balsa_launcher.lifecycle.progress import Progress
@@ -31,6 +32,7 @@ from balsa_tools.bench import (
     comparison_views,
     etcd_cluster,
     etcd_faults,
+    failover,
     faults,
     gate,
     pairing,
@@ -63,6 +65,7 @@ PROGRESS_INTERVAL_S, FRAME_CHARS = terminal.PROGRESS_INTERVAL_S, terminal.FRAME_
 LOG_INTERVAL_S = 20.0  # between two lines of progress where there is no terminal
 _COMMAND_FIELDS = ("command",)  # It repeats the run, and `_command_line` has removed its password.
 _THIS_RUN = "this run"
+_PICTURE_SUFFIXES = (".gif", ".jpeg", ".jpg", ".pdf", ".png", ".svg", ".webp")
 SPARE_FILES = 100
 NEEDS = {
     "context": "kubeconfig",
@@ -94,8 +97,10 @@ def measure(args: Namespace) -> int:
     _allow_connections(max(each.clients + each.watchers for each in settings.steps))
     uses_store = any(plan.WORKLOADS[step.workload].side != API for step in settings.steps)
     target = None if args.vary or etcd else _target(args, uses_store)
+    if target is None or args.repeat > 1:
+        _check_fault_durations(settings, varied, target)
     outcome = Outcome(
-        balsa_bench=result.format_of(settings.steps, args.with_etcd),
+        balsa_bench=result.format_of(settings.steps, args.with_etcd, bool(settings.faults)),
         command=_command_line(),
         target=target.name if target else pairing.TARGET_WITH_ETCD if etcd else pairing.TEMPORARY_TARGET,
         began=time.time(),
@@ -125,6 +130,19 @@ def measure(args: Namespace) -> int:
     return _conclude(args, baselines | {_THIS_RUN: outcome}, paths, outcome)
 
 
+def _check_fault_durations(
+    settings: Settings, varied: Sequence[variants.Variant], target: Target | None
+) -> None:
+    """Say before a series of measurements if its faults are too short for a failover. Raises BadPlan."""
+    if target and target.own and settings.faults:
+        members = health.store_rows(health.processes(target.own.home))
+        behaviours = [failover.from_flags(member["argv"]) for member in members]
+    else:
+        behaviours = [variants.failover_of(variant) for variant in varied]
+    for warning in faults.check_durations(settings.faults, behaviours):
+        say(f"warning: {warning}", file=sys.stderr)
+
+
 def compare_saved(args: Namespace) -> int:
     """Compare saved results, and return the exit status. Raises BadUsage."""
     starts_clusters = args.vary or args.with_etcd
@@ -148,22 +166,31 @@ def _conclude(args: Namespace, runs: dict[str, Outcome], paths: _Paths, measured
     rows = comparison.rows(runs)
     tolerated = args.max_regression
     worse = [] if tolerated is None else list(comparison.regressions(rows, tolerated))
-    failing = [regression for regression in worse if not regression.excuse]
+    failing = [regression for regression in worse if regression.is_gated and not regression.doubt]
     slower = [regression.describe(tolerated) for regression in failing]
     obstacles = [] if tolerated is None else list(gate.obstacles(runs, rows))
     warnings = list(gate.mismatches(rows))
-    warnings += [regression.describe(tolerated) for regression in worse if regression.excuse]
+    warnings += [regression.describe(tolerated) for regression in worse if not regression.is_gated]
+    undecided = [change.describe(tolerated) for change in worse if change.is_gated and change.doubt]
+    undecided += [] if tolerated is None else comparison.incomparable(comparison.gated(rows))
+    warnings += [line for line in comparison.incomparable(rows) if line not in undecided]
     is_only_latency = all(regression.is_latency for regression in failing)
-    decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings, is_only_latency)
+    decided = verdict.of_comparison(runs, measured, slower, obstacles, warnings, is_only_latency, undecided)
     out = sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout
     table = [*comparison_views.table(rows), ""] if rows else []
     _say(out, *table, f"{decided.headline}.", *decided.findings, *(measured.remarks if measured else ()))
     status = (verdict.status(measured) if measured else 0) or int(bool(slower or obstacles))
+    if undecided and not status:
+        status = verdict.EXIT_INCONCLUSIVE
     if args.max_regression is not None and not status:
         _say(out, gate.passed(rows, args.max_regression))
     if args.output in output.FOR_PROGRAMS:
         document = msgspec.to_builtins(measured) if measured else {}
-        more = {"comparison": list(map(comparison.document, rows)), "regressions": slower + obstacles}
+        more = {
+            "comparison": [comparison.document(row) for row in comparison.by_fault(rows)],
+            "regressions": slower + obstacles,
+            "inconclusive": undecided,
+        }
         output.print_document(document | more, args.output)
     if rows:
         _say(
@@ -220,6 +247,9 @@ class _Paths:
     """The files that the flags ask for. They are chosen before anything is measured. Raises BadUsage."""
 
     def __init__(self, args: Namespace) -> None:
+        _check_suffix("--report", args.report, "HTML", (*_PICTURE_SUFFIXES, ".csv", ".json"))
+        _check_suffix("--save", args.save, "JSON", (*_PICTURE_SUFFIXES, ".csv", ".html"))
+        _check_suffix("--csv", args.csv, "CSV", (*_PICTURE_SUFFIXES, ".html", ".json", ".xlsx"))
         self._report, self._save = _place(args.report, files.REPORT_MARK), _place(args.save, result.FILE_MARK)
         self._csv = _place(args.csv, comparison_views.CSV_MARK)
 
@@ -391,6 +421,12 @@ def _check_baseline(name: str, baseline: Outcome, steps: Sequence[Step]) -> None
     if not any(map(baseline.result_of, steps)):
         has = "; ".join(str(each.step) for each in baseline.results if each.succeeded) or "no result"
         raise BadUsage(f"{name} has nothing to compare with {steps[0]}. It has {has}")
+
+
+def _check_suffix(flag: str, name: str | None, kind: str, misleading: Sequence[str]) -> None:
+    if name and (suffix := Path(name).suffix).lower() in misleading:
+        fitting = Path(name).with_suffix(f".{kind.lower()}")
+        raise BadUsage(f"{flag} writes {kind}, so its file cannot end in {suffix}; use {fitting}")
 
 
 def _place(name: str | None, mark: re.Pattern[bytes]) -> Path | None:
