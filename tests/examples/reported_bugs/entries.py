@@ -12,6 +12,7 @@ class OtherBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A confirmed bug of some releases, apart from the one that the entry is about."""
 
     releases: tuple[str, ...]
+    # These are kinds of faults, or patterns of their labels, such as "client-cut * at the start".
     faults: tuple[str, ...]
     description: str
     # The function in the entry's `confirm.py` that shows this bug.

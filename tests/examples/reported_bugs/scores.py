@@ -1,6 +1,7 @@
 """Judges what `balsa chaos --app` has said of an entry."""
 
 from enum import Enum
+from fnmatch import fnmatchcase
 
 import msgspec
 
@@ -47,7 +48,7 @@ def failures(entry: Entry, release: str, report: Report) -> Failures:
     for verdict in report.verdicts:
         if verdict.result is not Result.FAILED:
             continue
-        if verdict.kind in known:
+        if any(verdict.kind == fault or fnmatchcase(verdict.label or "", fault) for fault in known):
             found.other_bugs.append(verdict)
         elif verdict.kind in entry.found_by:
             found.this_bug.append(verdict)
