@@ -561,3 +561,10 @@ class ServesOrders(RegistersAgain):
     async def command(self):
         await self.store.put(b"/orders/%d" % next(_numbers), b"new")
         return ""
+
+
+class NoticesItsExpiryWhenItsTurnComes(Contends):
+    async def end(self, campaign):
+        if not asyncio.current_task().cancelling():
+            await asyncio.wait([campaign])
+        await super().end(campaign)

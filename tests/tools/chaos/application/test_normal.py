@@ -64,3 +64,12 @@ def test_a_contender_may_notice_its_expiry_only_when_its_turn_comes(is_holder_ne
         script.change("/lock/a", None)
         register(script, "/lock/c", 0xC)
     assert normal.judge_role(role, script.requests, script.history, 3, 0.0).result == result
+
+
+@pytest.mark.parametrize(("watched", "is_queue"), [("/election/101", True), ("/election/", False)])
+def test_keys_form_a_queue_if_a_contender_waits_for_one_of_them(watched, is_queue):
+    script = Script()
+    register(script, "/election/101", 101)
+    register(script, "/election/102", 102)
+    script.watch(watched)
+    assert [role.is_queue for role in observed(script, 3).roles] == [is_queue]

@@ -205,6 +205,14 @@ async def test_a_claim_is_not_judged_by_the_expiry_of_another_claim(chaos):
             "was gone",
         ),
         (
+            p.NoticesItsExpiryWhenItsTurnComes,
+            "expire-lease",
+            "2",
+            "expire-lease /election/* of a standby",
+            "unproven",
+            "kept waiting",
+        ),
+        (
             p.BeatsUnderItsOwnName,
             "instance-kill",
             "2",

@@ -37,6 +37,7 @@ class Role:
     holders: int  # how many instances have one of the keys
     ttl_s: int
     renewed: int  # how many of the keys have a lease that is renewed; the program puts the others again
+    is_queue: bool  # The keys are the places of contenders in an election, and do not merely register them.
 
     @property
     def name(self) -> bytes:
@@ -87,7 +88,7 @@ class Normal:
         return cls(
             everywhere,
             {aim: watch for aim, watch in anywhere.items() if aim not in everywhere},
-            [_role(held) for held in by_directory.values()],
+            [_role(held, anywhere.values()) for held in by_directory.values()],
             frozenset(_periodic(idle)),
             frozenset(aim for aim, watch in everywhere.items() if View.changes_of(watch.keys, changes)),
             {keys: min(count[keys] for count in counts if keys in count) for keys in set().union(*counts)},
@@ -122,13 +123,16 @@ def held_since(holdings: Iterable[Holding], history: History, revision: int) -> 
     ]
 
 
-def _role(held: Sequence[Holding]) -> Role:
+def _role(held: Sequence[Holding], lasting: Iterable[Watch]) -> Role:
+    awaited = {watch.keys.key for watch in lasting if not watch.keys.range_end}
     return Role(
         held[0],
         len(held),
         len({holding.session for holding in held}),
         max(holding.ttl_s for holding in held),
         sum(holding.renewed_s is not None for holding in held),
+        all(holding.is_contender for holding in held)
+        or (len(held) > 1 and any(holding.change.key in awaited for holding in held)),
     )
 
 
@@ -168,10 +172,9 @@ def judge_role(
     if puts and ends:
         text = f"{shown(role.name)} was gone at rev {ends[-1]}, and it kept running without putting the key again"
     # With etcd's recipe for locks, a contender learns that its key is gone only when the keys before it are.
-    is_queue = all(holding.is_contender for holding in kept)
     lost = (history.at(change.key, change.revision - 1) for change in gone if directory(change.key) == own)
     last_place = max((put.revision for put in lost if put), default=0)
-    if is_queue and any(holding.change.revision < last_place for holding in kept):
+    if role.is_queue and any(holding.change.revision < last_place for holding in kept):
         return doubt(text, "let a contender that waits for a lock also watch its own lease.", evidence)
     return bug(text, evidence, _FIX_ROLE)
 

@@ -117,12 +117,18 @@ async def _expire_standby(subject: Subject, choice: Choice) -> Verdict:
         stage.start_exercising()
         if not await stage.until(lambda: position.has_expired(stage), position.ttl_s + EXPIRY_MARGIN_S):
             return doubt("its lease did not expire", "let no other process renew it.")
-    await stage.until(lambda: recovery.holdings([victim]), REACTION_S)
+    has_noticed = await stage.until(
+        lambda: recovery.holdings([victim]) or stage.exited(), subject.patience_s(choice)
+    )
     with stage.faults.noted(Fault(options.INSTANCE_KILL)):
         await stage.kill([position.ahead])
         position.ahead.start()
     verdict = await recovery.judge(position.ttl_s + recovery.start_s)
     text = f"the lease of {victim} expired while it waited, and then its turn came"
+    if verdict.has_held and not has_noticed:
+        text = f"{victim} kept waiting without its key until its turn came, and may have taken that for a win"
+        check = "end a contender's wait as soon as its lease ends."
+        return doubt(text, check, [holding.request for holding in position.holdings[:1]])
     return replace(verdict, text=f"{text}; {verdict.text}")
 
 

@@ -21,6 +21,8 @@ from balsa_tools.chaos.application.watches import View
 from balsa_tools.chaos.results.verdicts import Omission, Verdict
 
 _MAX_AIMS = 2
+_COMPACTIONS = 6
+_EVERYTHING = Operation("watch", *ALL_KEYS)
 _NOT_STRUCK = doubt(
     "it did not wait there while the fault was armed", "let the command cause a wait in each run."
 )
@@ -51,15 +53,17 @@ async def _compact(subject: Subject, choice: Choice, prefix: bytes) -> Verdict:
     stage = subject.stage
     fault = Fault(COMPACT_WATCH, connection=choice.connection or OPEN)
     verdict = _NOT_STRUCK
-    for _ in range(ATTEMPTS):
+    for _ in range(_COMPACTIONS):
         first = len(stage.requests)
         async with asyncio.TaskGroup() as tasks, stage.faults.of_clients(fault, prefix) as injection:
             driving = tasks.create_task(stage.drive())
             # A compaction keeps its own revision, so the store has to advance beyond the awaited event.
-            for timeout_s in (subject.habits.run_s, REACTION_S):
-                if not await stage.until(driving.done, timeout_s):
-                    await stage.probe(Operation("watch", *ALL_KEYS))
-            await stage.until(driving.done, REACTION_S)
+            if not await stage.until(driving.done, subject.habits.run_s + REACTION_S / 2):
+                if stage.probe_key(_EVERYTHING) is not None:
+                    await stage.probe(_EVERYTHING)
+                elif stage.has_command:
+                    tasks.create_task(stage.drive())
+            await stage.until(driving.done, subject.habits.run_s + REACTION_S)
         if injection.effects:
             verdict = await subject.recovery.judge(subject.patience_s(choice))
             if not verdict.has_held:

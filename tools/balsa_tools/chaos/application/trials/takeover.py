@@ -5,7 +5,6 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from operator import attrgetter
 
 from balsa_launcher.wording import join_with_and
 from balsa_tools.chaos.application import owners, trace
@@ -13,6 +12,7 @@ from balsa_tools.chaos.application.habits import directory
 from balsa_tools.chaos.application.instance import Instance
 from balsa_tools.chaos.application.judgement import bug, doubt, passed, shown
 from balsa_tools.chaos.application.leases import Holding
+from balsa_tools.chaos.application.normal import Role
 from balsa_tools.chaos.application.options import Choice
 from balsa_tools.chaos.application.stage import Stage
 from balsa_tools.chaos.application.trace import History
@@ -84,7 +84,7 @@ async def position(subject: Subject, *, is_standby: bool = False) -> Position:
 
 def has_standbys(subject: Subject) -> bool:
     """Tell whether instances wait in a queue of leased keys, as in etcd's recipe for elections."""
-    return any(role.holders > 1 and role.example.is_contender for role in subject.recovery.normal.roles)
+    return any(role.holders > 1 and role.is_queue for role in subject.recovery.normal.roles)
 
 
 def _unshared(subject: Subject) -> set[bytes]:
@@ -142,9 +142,9 @@ async def wait(subject: Subject, choice: Choice, away: Position, since_s: float)
     is_done = await stage.until(is_complete, subject.patience_s(choice))
     if is_done and not taken_s:
         await stage.until(
-            lambda: all(_elections(away, others, stage.history).values()), subject.patience_s(choice)
+            lambda: all(_elections(away, others, roles, stage.history).values()), subject.patience_s(choice)
         )
-    elections = _elections(away, others, stage.history)
+    elections = _elections(away, others, roles, stage.history)
     waited = f"{time.time() - since_s:.0f} s"
     evidence = [holding.request for holding in away.holdings[:1]]
     missing = sorted((away.duties | counts.keys()) - taken_s.keys())
@@ -178,10 +178,13 @@ async def wait(subject: Subject, choice: Choice, away: Position, since_s: float)
     return Handover(judgement, frozenset(away.duties & taken_s.keys()), bool(taken_s))
 
 
-def _elections(away: Position, others: Sequence[Instance], history: History) -> dict[bytes, float | None]:
+def _elections(
+    away: Position, others: Sequence[Instance], roles: Sequence[Role], history: History
+) -> dict[bytes, float | None]:
     """Map each election by etcd's recipe that an instance has led to when another one reacted to its key's end."""
     reactions: dict[bytes, float | None] = {}
-    for holding in () if away.ahead else filter(attrgetter("is_contender"), away.holdings):
+    places = [holding for role in roles if role.is_queue for holding in role.among(away.holdings)]
+    for holding in () if away.ahead else places:
         queue = directory(holding.change.key)
         if expiry := history.deletion(holding.change.key, holding.change.revision):
             later = (
