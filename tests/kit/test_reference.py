@@ -66,7 +66,7 @@ def test_the_options() -> None:
     pytest_plugin.pytest_addoption(parser)
     added = parser.getgroup.return_value.addoption.call_args_list
     listed = rows("pytest options")
-    assert {row[0] for row in listed} == {
+    assert {row[0] for row in listed if row[0]} == {
         f"{each.args[0]} {each.kwargs.get('metavar', '')}".strip() for each in added
     }
     assert {row[1] for row in listed if row[1]} == {each.args[0] for each in parser.addini.call_args_list}

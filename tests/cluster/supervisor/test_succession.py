@@ -56,7 +56,7 @@ STORIES = {
 }
 WITHOUT_STORY = {
     "status pending faults": "they change nothing",
-    "listen release handover": "they change only `listeners`",
+    "listen release vacate handover": "they change only `listeners`",
     "renew follow": "they replace processes as `change` does",
     "upgrade": "the new code gets a record; see test_upgrade.py",
 }
