@@ -6,6 +6,7 @@ import shlex
 import socket
 import subprocess
 import sys
+import tempfile
 from xml.etree import ElementTree
 
 import pytest
@@ -72,14 +73,14 @@ def chaos(tmp_path):
         done = subprocess.run(
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
         )
-        assert list((tmp_path / "tmp").iterdir()) == []
+        assert os.listdir(scratch) == []
         return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr
 
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    (tmp_path / "tmp").mkdir()
-    environment = {**os.environ, "PORT": str(port), "TMPDIR": str(tmp_path / "tmp")}
-    return run
+    with tempfile.TemporaryDirectory() as scratch:  # A socket's path below `tmp_path` can be too long.
+        environment = {**os.environ, "PORT": str(port), "TMPDIR": scratch}
+        yield run
 
 
 def service(file):
