@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
@@ -73,7 +74,7 @@ def chaos(tmp_path):
         done = subprocess.run(
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
         )
-        assert os.listdir(scratch) == []
+        assert list(Path(scratch).iterdir()) == []
         return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr
 
     with socket.create_server(("127.0.0.1", 0)) as free:
