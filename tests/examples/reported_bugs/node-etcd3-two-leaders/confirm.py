@@ -21,7 +21,7 @@ def shows_bug(lab: Lab) -> bool:
 
 
 def elects_an_expired_candidate(lab: Lab) -> bool:
-    """The lease of a waiting candidate is revoked. When the leader dies, that candidate and the next one both lead."""
+    """A waiting candidate loses its lease. When the leader dies, that candidate and the next one both lead."""
     lab.start_etcd()
     programs = []
     for replica in (1, 2, 3):
