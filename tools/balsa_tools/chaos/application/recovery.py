@@ -295,9 +295,8 @@ class Recovery:
         if self._exits:
             return "it exited, and worked after a new start"
         reactions = [judgement.text for judgement in self._judge_watches(revision, False)][:1]
-        if self.holdings() and not normal.held_since(
-            self.holdings(), self._stage.history, self._began_revision
-        ):
+        held = self.holdings()
+        if held and not normal.held_since(held, self._stage.history, self._began_revision):
             reactions.append("it holds its leased keys again")
         return ", and ".join(reactions) or "it went on working"
 
