@@ -13,12 +13,16 @@ from tests.support.tiers import E2E, INTEGRATION, PEERS, UPGRADE
 
 class Group(NamedTuple):
     """`tests` has files and folders below tests/, and `folders` beginnings of the paths that they test,
-    without the name of the package: `node/dns/` stands for node/balsa_node/dns/."""
+    without the name of the package: `node/dns/` stands for node/balsa_node/dns/.
+
+    `minutes` is about how long a long group takes on two cores. The longest groups start first.
+    """
 
     name: str
     tier: str
     tests: str
     folders: str
+    minutes: int = 0
 
     @property
     def paths(self) -> list[str]:
@@ -37,7 +41,6 @@ _API = "control_plane/api/ control_plane/apiserver/ control_plane/cel/"
 _LIFECYCLE = "cluster/lifecycle/ cluster/supervisor/ cluster/state/ cluster/components/ cluster/settings/"
 _NETWORK = "node/network/ node/proxy/ node/dns/ node/ingress/"
 
-# Within a tier the longest come first, so that the short ones even out the lanes' ends.
 GROUPS = (
     Group("node-rootless", INTEGRATION, "node/test_as_user.py", f"node/runtime/ node/images/ {_NETWORK}"),
     Group(
@@ -71,6 +74,7 @@ GROUPS = (
             " store_only store_states store_commands store_clients"
         ),
         "tools/chaos/ cluster/faults/ tools/bench/ store/",
+        minutes=40,
     ),
     Group(
         "applications",
@@ -94,14 +98,15 @@ GROUPS = (
         "README.md docs/ pyproject.toml cluster/ tools/ kit/",
     ),
     Group("core", E2E, _e2e("core"), ""),
-    Group("workloads", E2E, "", "control_plane/ node/ tools/why/ tools/past/ kit/"),
-    Group("upgrade", UPGRADE, "", f"{_LIFECYCLE} store/ control_plane/apiserver/storage/"),
-    Group("peers-apiserver", PEERS, f"peers/api/ peers/outbound/ {_peers('envtest_flags')}", ""),
+    Group("workloads", E2E, "", "control_plane/ node/ tools/why/ tools/past/ kit/", minutes=55),
+    Group("upgrade", UPGRADE, "", f"{_LIFECYCLE} store/ control_plane/apiserver/storage/", minutes=35),
+    Group("peers-apiserver", PEERS, f"peers/api/ peers/outbound/ {_peers('envtest_flags')}", "", minutes=50),
     Group(
         "peers-etcd",
         PEERS,
         f"{_peers('store store_streams store_commands etcd_flags')} peers/drop_in/test_streams.py",
         "",
+        minutes=20,
     ),
     Group("peers-exchange", PEERS, _peers("exchange etcd_releases"), ""),
     Group("peers-others", PEERS, "", ""),

@@ -19,6 +19,7 @@ _SMALL_BENCH = ("env", "BENCH_SCALE=0.02", sys.executable, "-m", "bench")
 _WITHOUT_CHECKS = "--ignore=tests/packaging/test_structure.py"  # `make check` runs these tests.
 _SIMULATIONS = "simulations"
 _OTHER_PEERS = "peers-others"
+_PEERS_WITHOUT_CLUSTERS = ("peers-apiserver", "peers-etcd")  # They start single servers.
 _FIRST_STEPS = (
     "tests/e2e/test_first_session.py",
     "tests/e2e/test_tutorial.py::test_the_shop_needs_no_namespaces",
@@ -121,14 +122,18 @@ def _quick_and_check(cores: int) -> list[Job]:
 
 
 def _jobs_of(chosen: Sequence[Group]) -> Iterator[Job]:
-    """Yield the jobs with clusters first, because fewer of them can run side by side."""
-    for group in sorted(chosen, key=lambda group: group.tier == INTEGRATION):
+    """Yield the longest jobs first, so that the short ones even out the ends of the lanes.
+
+    The other jobs with clusters come next, because fewer of them can run side by side.
+    """
+    for group in sorted(chosen, key=lambda group: (-group.minutes, group.tier == INTEGRATION)):
         if group.tier == INTEGRATION:
             yield _integration(group, with_long=group.name != _SIMULATIONS)
         elif group.tier == E2E:
             yield from _e2e_jobs(group)
         else:
-            yield _pytest(group.name, group.tier, groups.arguments_of(group))
+            job = _pytest(group.name, group.tier, groups.arguments_of(group))
+            yield job._replace(has_cluster=group.name not in _PEERS_WITHOUT_CLUSTERS)
 
 
 def _integration(group: Group, with_long: bool) -> Job:
