@@ -4,7 +4,7 @@
         async with store.lock("report"):
             await store.put("a", "1")
 
-What `__all__` names is the whole public API. docs/guides/store-client.md is its guide.
+What `__all__` names is the whole public API. docs/reference/python-client.md is its reference.
 
 connection  finding the store, and `connect`
 link        which client serves a connection, after a fork and until its end

@@ -31,7 +31,7 @@ def check_default(name: str, data_dir: Path) -> None:
     except OSError as error:  # etcd closes its directory to other users.
         refusal = (
             f"{of_etcd} may be a data directory of etcd, but Balsa cannot look into it ({error.strerror}); "
-            f"nothing was changed. To import its data, see {manual.page('guides/store-instead-of-etcd.md')}"
+            f"nothing was changed. To import its data, see {manual.page('guides/using-the-store.md')}"
         )
     raise WrongMember(f"{refusal}. To start an empty store instead, give a --data-dir")
 

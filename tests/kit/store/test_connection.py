@@ -55,7 +55,7 @@ def test_both_forms_have_the_same_methods_and_the_guide_has_them_all():
         found = {name: var for name, var in vars(kind).items() if not name.startswith("_")}
         return {name: inspect.signature(member).parameters for name, member in found.items()}
 
-    guide = (ROOT / "docs/guides/store-client.md").read_text()
+    guide = (ROOT / "docs/reference/python-client.md").read_text()
     assert methods(BlockingStore) == methods(Store)
     assert [name for name in (*methods(Store), *public.__all__) if f"`{name}" not in guide] == []
 
