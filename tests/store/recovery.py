@@ -242,7 +242,7 @@ def _reset(store: Store) -> None:
 
 
 def _save_and_restore(store: Store) -> bool:
-    """Do as the guide says under "Lost quorum", and return whether there was anything to save."""
+    """Do as the guide says under "Recover manually", and return whether there was anything to save."""
     cluster = store.cluster()
     saved = []
     for member in cluster.members:

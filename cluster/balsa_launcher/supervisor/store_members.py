@@ -75,7 +75,7 @@ def loss(
     else:
         left = (
             f"save that of the other members with `{Balsa('store snapshot save')}`, as "
-            f"{manual.page('guides/store-recovery.md')} describes under 'Lost quorum'"
+            f"{manual.page('guides/store-recovery.md')} describes under 'Recover from quorum loss'"
         )
     needed = f"the data of most of its {len(names)} members" if len(names) > 1 else "that of its only member"
     return (

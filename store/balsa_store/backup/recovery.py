@@ -128,7 +128,7 @@ def advice_after(failure: BaseException | None, data_dir: Path) -> str | None:
                 f"This member may hold the only good copy: do not delete {data_dir}. Stop the other "
                 "members, save this member's data with "
                 f"`{Balsa(f'store snapshot save FILE --data-dir {data_dir}')}`, and restore the store from "
-                f"that file. {manual.page('guides/store-recovery.md')} describes the steps, and how to "
+                f"that file. {manual.page('maintainers/store-damage.md')} describes the steps, and how to "
                 "discard this copy instead"
             )
         case EntriesLost(is_garbled=False):
