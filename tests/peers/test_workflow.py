@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/guides/ci.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/guides/testing.md"
 
 
 def test_actionlint_accepts_the_workflow_with_its_further_steps() -> None:
