@@ -63,7 +63,7 @@ STATED = {
         "60 s for a list": (60, "balsa_tools.bench.loads.api:LIST_TIMEOUT_S"),
     },
     "guides/chaos.md": {"20 times a second": (0.05, "balsa_tools.chaos.probes.store_check:PAUSE_S")},
-    "reference/chaos-runs.md": {
+    "reference/faults.md": {
         "silent for half a second": (0.5, "balsa_node.proxy.userspace_tcp:BACKEND_TIMEOUT_S"),
     },
     "guides/dashboard.md": {
