@@ -15,7 +15,10 @@ _CONSOLE = "".join(
     re.findall(r"^```console\n(.*?)^```", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
 )
 FIRST_SESSION = (
-    (ROOT / "docs/tutorial/overview.md").read_text().partition("## A first session")[2].partition("\n## ")[0]
+    (ROOT / "docs/guides/installation.md")
+    .read_text()
+    .partition("### Check the installation")[2]
+    .partition("\n## ")[0]
 )
 SESSION = "".join(re.findall(r"^```\n(.*?)^```", FIRST_SESSION, re.MULTILINE | re.DOTALL))
 
