@@ -190,6 +190,6 @@ def test_the_tutorials_application_follows_its_edits(user, tmp_path):
             print(log.read_text())
             user.balsa("down", "--now", "--delete")
     shown = re.search(
-        r"^\$ balsa up --watch\n(.*?)^```", (ROOT / "docs/tutorial/application.md").read_text(), re.M | re.S
+        r"^\$ balsa up --watch\n(.*?)^```", (ROOT / "docs/guides/building.md").read_text(), re.M | re.S
     )
     assert missing(shown[1], log.read_text()) == []
