@@ -1,4 +1,4 @@
-"""Clusters on real etcd members, as docs/guides/existing-etcd.md has it."""
+"""Clusters on real etcd members, as docs/guides/other-components.md has it."""
 
 from collections.abc import Iterator
 from pathlib import Path

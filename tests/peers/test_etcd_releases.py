@@ -1,4 +1,4 @@
-"""A cluster on each release of etcd that is at hand, as the user of docs/guides/existing-etcd.md.
+"""A cluster on each release of etcd that is at hand, as the user of docs/guides/other-components.md.
 
 These are the `etcd` on the PATH, etcd 3.7 from `go/`, and those that BALSA_TEST_ETCDS lists, separated by colons.
 Since 3.5.28 and 3.6.9 only the role root may compact; some releases around these answer Status only to root too.

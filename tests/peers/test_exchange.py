@@ -1,4 +1,4 @@
-"""The steps of docs/guides/exchange-parts.md: each side's program takes over the other's work, and hands it
+"""The steps of docs/guides/other-components.md: each side's program takes over the other's work, and hands it
 back."""
 
 import shutil

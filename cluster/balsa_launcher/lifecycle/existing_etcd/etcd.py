@@ -88,7 +88,7 @@ async def claim(
     if owner:
         raise ClusterError(
             f"{where} belongs to another cluster, made in {owner.partition(' ')[2]}; choose another "
-            f"--etcd-prefix. If that cluster's machine is lost, {manual.page('guides/existing-etcd.md')} "
+            f"--etcd-prefix. If that cluster's machine is lost, {manual.page('guides/other-components.md')} "
             f"shows how to take its objects over; this deletes its data: {removal(spec)}"
         )
     if not may_take:
