@@ -13,7 +13,7 @@ from balsa_control_plane.api.support import gateway, networking, pods, table
 from balsa_control_plane.api.support.table import Acted, Entry, Unsupported, fields
 from tests.control_plane.api.support_tables import BUILT_IN, differences
 
-PAGE = Path(__file__).parents[3] / "docs/reference/compatibility.md"
+PAGE = Path(__file__).parents[3] / "docs/maintainers/small-differences.md"
 HEAD = "| Kind | Field | Outcome | Message |\n|---|---|---|---|\n"
 
 

@@ -1,7 +1,7 @@
 """The differences that may stay. Each is a pattern for lines of `comparing.differences`.
 
 Those of version are between kube-apiserver 1.34 and Kubernetes 1.36, and name the file of 1.36 that shows it.
-The gaps are in docs/reference/compatibility.md too.
+Other gaps are in docs/maintainers/small-differences.md.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The differences from nginx that may stay. docs/guides/ingress.md describes them."""
+"""The differences from nginx that may stay. docs/maintainers/small-differences.md describes them."""
 
 from collections.abc import Iterator
 

@@ -113,7 +113,7 @@ OF_SPEED = (
         when=r"^(?=.*set_deadline\(1\))(?=.*'phase': 'Pending')(?=.*Warning FailedMount)",
     ),
 )
-# docs/reference/compatibility.md lists these as known gaps.
+# These are known gaps. docs/maintainers/small-differences.md has those that no test finds.
 OPEN = (
     Known(
         r"^\.status\.conditions\.PodReadyToStartContainers\.status: False ≠ True"

@@ -29,7 +29,7 @@ class Case:
     pod: Obj = field(default_factory=dict)
     is_deleted: bool = False  # once it has logged "up"
     shows: str = ""  # in what became of it on Balsa: for rules of the agent, which both runtimes share
-    differs: str = ""  # why the two differ on purpose; docs/reference/compatibility.md has it too
+    differs: str = ""  # why the two differ on purpose; see docs/maintainers/small-differences.md
 
 
 def shell(script: str) -> list[str]:

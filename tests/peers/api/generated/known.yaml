@@ -103,7 +103,7 @@ on purpose:
   - why: Balsa brings a default storage class, as most clusters do; the bare kube-apiserver has none
     line: '^PersistentVolumeClaim create\S* object\.spec\.storageClassName: absent ≠ standard$'
 
-# Known gaps, which docs/reference/compatibility.md lists too.
+# Known gaps. docs/maintainers/small-differences.md has those that no test finds.
 gaps:
   - why: a wrong kind or version is explained without Go's schemes
     line: '(message:|text patch) .*(no kind .* is registered|unknown conversion|object provided is unrecognized|invalid object type).* ≠ .*(does not match the expected|Incorrect version)'
