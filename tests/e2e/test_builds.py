@@ -148,7 +148,7 @@ def test_a_credential_helper_runs_as_the_user_and_its_failure_is_told(user, tmp_
 
 
 @pytest.mark.timeout(400)
-def test_the_tutorials_application_follows_its_edits(user, tmp_path):
+def test_the_guides_application_follows_its_edits(user, tmp_path):
     def printed(text: str, times: int = 1) -> None:
         until(log.read_text, text, wanted=lambda output: output.count(text) >= times, timeout_s=40)
 

@@ -72,10 +72,8 @@ STATED = {
         "their CPU time, once a second": (1, "balsa_tools.dashboard.machine:INTERVAL_S"),
         "20 times a second": (0.05, "balsa_tools.dashboard.probe:INTERVAL_S"),
     },
-    "maintainers/edge-cases.md": {
-        "pause for up to 5 s": (5, "balsa_tools.snapshots.restore:LONGEST_PAUSE_S"),
-    },
     "guides/troubleshooting.md": {
+        "pause for up to 5 s": (5, "balsa_tools.snapshots.restore:LONGEST_PAUSE_S"),
         "a week by default": (7 * DAY, "balsa_node.agent.ended_logs:KEEP_S"),
     },
     "guides/operators.md": {
