@@ -12,8 +12,8 @@ _HEAD = """\
 
 <!-- Do not edit: `python -m tests.packaging.flag_tables` writes this page from the parsers. -->
 
-This page lists all commands, and the names of the settings of `balsa up`. Run `balsa COMMAND --help` for the flags of
-any command or [component](configuration.md#component-flags), with their values and defaults.
+This page lists all commands, and the names of the settings of `balsa up`. Run `balsa COMMAND --help` for the flags
+of any command or [component](configuration.md#component-flags), with their values and defaults.
 
 Commands exit with 0 on success, 1 on an error, 2 on invalid usage and 130 when interrupted. If a command uses
 other exit statuses, its `--help` describes them."""
