@@ -34,6 +34,8 @@ WITHOUT_REQUESTS = {*NEVER, "ssl", "hashlib", "socket", "balsa_launcher.componen
 # Scripts run `balsa store get` in loops, so it must not wait for the modules of the store's other commands.
 # `--help` ends it after the parsing, because the error about a missing cluster needs further modules.
 NOT_FOR_KEYS = {
+    "balsa_base.program.client_faults",
+    "balsa_launcher.cluster_spec",
     "balsa_launcher.health",
     "balsa_store.mvcc.query",
     "balsa_tools.commands.store.leases",

@@ -22,6 +22,7 @@ DEFAULTS = "BALSA_DEFAULT_VARIABLES"  # Its value is a JSON object of the variab
 # Among the defaults, this key lists the variables that the user had exported for another store.
 _FOREIGN = "foreign"
 # Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
+DEFAULT_ENDPOINT = "https://127.0.0.1:2379"
 NOWHERE = "unix:///dev/null/no-store-is-selected"
 _LOCATIONS = (ENDPOINTS, DISCOVERY)
 CERT = "ETCDCTL_CERT"

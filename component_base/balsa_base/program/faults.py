@@ -19,9 +19,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from balsa_base.program.client_faults import ClientFault
+if TYPE_CHECKING:
+    from balsa_base.program.client_faults import ClientFault
 
 VARIABLE = "BALSA_FAULTS"
 SIGNAL = signal.SIGURG  # a process that has no handler yet ignores it
@@ -87,9 +88,7 @@ class Faults:
         self.token_renewal = Renewal(**token_renewal) if token_renewal else None
         self.secret_renewal = Renewal(**secret_renewal) if secret_renewal else None
         self.power_loss = power_loss
-        self.client_faults = tuple(
-            ClientFault(**{**fields, "clients": tuple(fields["clients"])}) for fields in client_faults
-        )
+        self.client_faults = tuple(map(_client_fault, client_faults))
         self.network = deaf or mute or delay_s > 0 or bool(self.cut_peers)
 
     def is_deaf_to(self, peer: str) -> bool:
@@ -97,6 +96,13 @@ class Faults:
 
     def is_mute_to(self, peer: str) -> bool:
         return self.mute or peer in self.cut_peers
+
+
+def _client_fault(fields: Mapping[str, Any]) -> ClientFault:
+    # Every client imports this module. Only the store's members get such faults, and they have the import already.
+    from balsa_base.program.client_faults import ClientFault
+
+    return ClientFault(**{**fields, "clients": tuple(fields["clients"])})
 
 
 now = Faults()

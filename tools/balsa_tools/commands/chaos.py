@@ -34,7 +34,7 @@ from balsa_tools.chaos.syntax.settings import OF_APP, REPEATED, SINGLE, SWITCHES
 from balsa_tools.chaos.syntax.words import BadPlan
 from balsa_tools.chaos.targets import aim
 from balsa_tools.chaos.workloads.default_plan import Target
-from balsa_tools.choice import stores
+from balsa_tools.choice import cluster_store
 from balsa_tools.commands import selection
 from balsa_tools.commands.chaos_results import Results, print_result
 from balsa_tools.commands.hints import pinned_program
@@ -181,7 +181,7 @@ def _run_chaos(args: Namespace) -> int:
 
 def _lead_checks_to_store(client: ClusterClient) -> None:
     """Make sure that the user's checks will use the store that gets the faults. Raises ClusterError."""
-    chosen = stores.of_cluster(client.home, client.spec, {}, is_named=bool(selection.typed_name))
+    chosen = cluster_store.variables(client.home, client.spec, {}, is_named=bool(selection.typed_name))
     for name in store_variables.OF_A_STORE:
         if os.environ.get(name) and os.environ[name] != chosen.get(name):
             del os.environ[name]

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from balsa_store.client import prefix_end
 
+DEFAULT_PREFIX = "/registry"  # of kube-apiserver
 ALL_FOLLOWING = b"\0"  # as the end of a range
 _SINGLE_KEYS = (b"compact_rev_key", b"balsa_format")
 

@@ -56,7 +56,7 @@ from balsa_tools.bench.targets import Target
 from balsa_tools.bench.workload import file
 from balsa_tools.bench.workload.model import Definition
 from balsa_tools.bench.workload.quantities import MAX_RATE
-from balsa_tools.choice import stores
+from balsa_tools.choice import cluster_store
 from balsa_tools.commands import selection
 from balsa_tools.commands.bench import recording, terminal
 from balsa_tools.commands.bench.rounds import Rounds
@@ -527,7 +527,7 @@ def _target(args: Namespace, uses_store: bool = False) -> Target:
     if not args.kubeconfig and not args.endpoints:
         own = targets.own()
         if own.own and uses_store:
-            stores.of_cluster(own.own.home, own.own.spec, {}, is_named=bool(selection.typed_name))
+            cluster_store.variables(own.own.home, own.own.spec, {}, is_named=bool(selection.typed_name))
         return own
     api = targets.kubernetes(Path(args.kubeconfig), args.context or "") if args.kubeconfig else None
     store = (

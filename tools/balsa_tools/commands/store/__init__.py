@@ -15,7 +15,6 @@ import sys
 from argparse import ArgumentParser, Namespace
 from contextlib import suppress
 
-from balsa_launcher.cluster_spec import ETCD_PREFIX
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.home import Home
 from balsa_store import alarms, own_client
@@ -24,6 +23,7 @@ from balsa_store.client.errors import PermissionDenied
 from balsa_tools.commands.store import connection
 from balsa_tools.commands.store.connection import Target
 from balsa_tools.commands.store.guard import Guard
+from balsa_tools.store_clients.kubernetes_keys import DEFAULT_PREFIX
 
 _WAITING_ACTIONS = ("watch", "lock", "elect")  # These continue through an outage.
 _OUTAGE_CHECK_S = 2.0  # A failover is over sooner.
@@ -135,9 +135,9 @@ async def _kubernetes_prefix(store: StoreClient, target: Target) -> str:
     if target.home is not None:
         return target.kubernetes_prefix
     with suppress(PermissionDenied):
-        if not (await store.range(f"{ETCD_PREFIX}/namespaces/default".encode(), count_only=True)).count:
+        if not (await store.range(f"{DEFAULT_PREFIX}/namespaces/default".encode(), count_only=True)).count:
             return ""
-    return ETCD_PREFIX
+    return DEFAULT_PREFIX
 
 
 def _cause(home: Home, member: str) -> str | None:

@@ -4,16 +4,18 @@ import ssl
 from argparse import Namespace
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 from balsa_certs.errors import CertsError
-from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.errors import NO_OWN_STORE, ClusterError, NotRunning
 from balsa_launcher.home import Home
-from balsa_launcher.store_access import StoreAccess
 from balsa_store.client import StoreClient, etcdctl_flags
 from balsa_store.client.login import Login
 from balsa_tools.choice import stores
 from balsa_tools.commands import selection
+
+if TYPE_CHECKING:
+    from balsa_launcher.cluster_spec import ClusterSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,8 @@ def find(args: Namespace) -> Target:
         raise ClusterError(str(error)) from error
     if cluster is None:
         return target
+    from balsa_launcher.store_access import StoreAccess  # A command with `--endpoints` does without it.
+
     home, spec = cluster
     return replace(
         target,

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from balsa_base.program import go_flags
-from balsa_launcher.store_access import REQUEST_TIMEOUT_S
 from balsa_store.client import etcdctl_flags
+from balsa_store.client.client import REQUEST_TIMEOUT_S
 
 _INT64_END = 2**63
 
