@@ -13,51 +13,49 @@ from balsa_store.mvcc.txn import MAX_NESTING
 
 MAX_DEPTH = 2 * (MAX_NESTING + 1)  # of nested messages; a transaction in a transaction costs two
 
-Reader = Callable[[Any, int], Any]  # (wire value, depth) → value
+Reader = Callable[[Any], Any]  # wire value → value
 
 
 class Field:
-    __slots__ = ("name", "read", "repeated", "wire")
+    """A field has either the `kind` of its nested message, or a function to `read` it, or else its wire value."""
+
+    __slots__ = ("kind", "name", "read", "repeated", "wire")
 
     def __init__(self, name: str, hint: Any) -> None:
         self.name = name
         self.repeated = get_origin(hint) is list
-        self.wire, self.read = _reader(get_args(hint)[0] if self.repeated else hint, self.repeated)
+        hint = get_args(hint)[0] if self.repeated else hint
+        if type(None) in get_args(hint):
+            hint = next(option for option in get_args(hint) if option is not type(None))
+        is_message = isinstance(hint, type) and issubclass(hint, msgspec.Struct)
+        self.kind: type[msgspec.Struct] | None = hint if is_message else None
+        self.wire, self.read = (bytes, None) if is_message else _reader(hint, self.repeated)
 
 
-def _reader(hint: Any, is_repeated: bool) -> tuple[type, Reader]:
-    """Return the type that a value has on the wire, and the function that converts it."""
-    options = [option for option in get_args(hint) if option is not type(None)]
+def _reader(hint: Any, is_repeated: bool) -> tuple[type, Reader | None]:
+    """Return the type that a value has on the wire, and the function that converts it, if it needs one."""
     if get_origin(hint) is Annotated:
-        unsigned = any(isinstance(option, msgspec.Meta) and option.ge == 0 for option in options)
-        return (int, _as_it_is) if unsigned else (int, _signed)
+        unsigned = any(isinstance(option, msgspec.Meta) and option.ge == 0 for option in get_args(hint))
+        return int, None if unsigned else _signed
     if get_origin(hint) is Literal:
-        return int, _enumeration(options, is_repeated)
-    if options and type(None) in get_args(hint):
-        hint = options[0]
+        return int, _enumeration(get_args(hint), is_repeated)
     if hint is bytes:
-        return bytes, _as_it_is
+        return bytes, None
     if hint is str:
         return bytes, _text
     if hint is bool:
-        return int, lambda value, depth: value != 0
+        return int, bool
     if hint is int:
         return int, _signed
-    if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
-        return bytes, lambda value, depth: read(hint, value, depth + 1)
     raise TypeError(f"no wire type for {hint!r}")
 
 
-def _signed(value: int, depth: int) -> int:
+def _signed(value: int) -> int:
     return value - 2**64 if value >= 2**63 else value
 
 
-def _as_it_is(value: Any, depth: int) -> Any:
-    return value
-
-
-def _enumeration(names: list[str], is_repeated: bool) -> Reader:
-    def reader(value: int, depth: int) -> str:
+def _enumeration(names: tuple[str, ...], is_repeated: bool) -> Reader:
+    def reader(value: int) -> str:
         if value >= len(names):
             if is_repeated:  # etcd ignores a watch filter whose number has no name.
                 return str(value)
@@ -67,7 +65,7 @@ def _enumeration(names: list[str], is_repeated: bool) -> Reader:
     return reader
 
 
-def _text(value: bytes, depth: int) -> str:
+def _text(value: bytes) -> str:
     try:
         return value.decode()
     except UnicodeDecodeError:
@@ -96,22 +94,30 @@ def read[T: msgspec.Struct](kind: type[T], data: bytes, depth: int = 0) -> T:
         raise Malformed("nested too deeply")
     table = _tables.get(kind) or _table(kind)
     values: dict[str, Any] = {}
+    value: Any
     for number, value in read_fields(data):
         field = table.get(number)
         if field is None:
             continue
         if type(value) is not field.wire:
-            numbers = _unpacked(field, value, depth)
+            numbers = _unpacked(field, value)
             values.setdefault(field.name, []).extend(numbers)
-        elif field.repeated:
-            values.setdefault(field.name, []).append(field.read(value, depth))
+            continue
+        if field.kind is not None:
+            value = read(field.kind, value, depth + 1)  # type: ignore[arg-type]  # The wire type is bytes.
+        elif field.read is not None:
+            value = field.read(value)
+        if not field.repeated:
+            values[field.name] = value
+        elif field.name in values:
+            values[field.name].append(value)
         else:
-            values[field.name] = field.read(value, depth)
+            values[field.name] = [value]
     return kind(**values)
 
 
-def _unpacked(field: Field, value: Any, depth: int) -> list[Any]:
+def _unpacked(field: Field, value: Any) -> list[Any]:
     """Read a packed list of numbers, which is the only value whose wire type may differ from its field's."""
     if not (field.repeated and field.wire is int and type(value) is bytes):
         raise Malformed(f"field {field.name} has the wrong type")
-    return [field.read(number, depth) for number in packed(value)]
+    return list(map(field.read, packed(value))) if field.read else packed(value)

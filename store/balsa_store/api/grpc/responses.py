@@ -5,7 +5,7 @@ Keys, events and headers are on the hot path, so they are put together with few 
 
 from collections.abc import Sequence
 from functools import lru_cache
-from itertools import chain, islice
+from itertools import chain
 
 from balsa_base.encodings.protobuf import (
     BYTES,
@@ -108,14 +108,19 @@ OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResp
 def _txn(header: bytes, response: TxnResponse) -> bytes:
     parts = [header, number_field(2, response.succeeded)]
     ranges = [nested.kvs for nested in response.responses if type(nested) is RangeResponse]
-    encoded = iter(key_values(chain.from_iterable(ranges)))  # One call for all is much faster.
+    varints = VARINTS
+    # One call for the records of all ranges is much faster.
+    encoded = [b"\x12" + varints[len(kv)] + kv for kv in key_values(chain.from_iterable(ranges))]
+    end = 0
     last = None
     part = b""
     for nested in response.responses:
         if type(nested) is RangeResponse:
-            kvs = _repeated(b"\x12", [*islice(encoded, len(nested.kvs))])
-            message = range_message(_revision_header(nested.revision), kvs, nested)
-            parts.append(delimited(b"\x1a", delimited(b"\x0a", message)))
+            start = end
+            end += len(nested.kvs)
+            message = range_message(_revision_header(nested.revision), b"".join(encoded[start:end]), nested)
+            size = varints[len(message)]
+            parts += b"\x1a", varints[1 + len(size) + len(message)], b"\x0a", size, message
             continue
         if nested != last:  # the responses of plain puts are all equal
             last = nested
