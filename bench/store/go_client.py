@@ -138,7 +138,7 @@ def run_large() -> dict[str, Any]:
 
 
 def peer(name: str) -> str:
-    """Return the path of etcd or etcdctl: the one that BENCH_ETCD or BENCH_ETCDCTL names, or else a new build."""
+    """Return the path of etcd, etcdctl or etcdutl: the one that BENCH_ETCD and so on name, or else a new build."""
     return os.environ.get(f"BENCH_{name.upper()}") or go_programs.built(name)
 
 

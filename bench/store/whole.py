@@ -2,19 +2,19 @@
 times as fast, or as small, Balsa is.
 
 BENCH_ROWS chooses rows by a regular expression, and only the work that those rows need is done. BENCH_SCALE changes
-the million keys, BENCH_VALUE_BYTES their values, and BENCH_ROUNDS the three rounds. A store is filled only once, so
-filling, catching up and memory have one round.
+the million keys, and BENCH_ROUNDS the three rounds. The large store is measured with ascending keys and tiny
+values, and again with scattered keys and values of 256 bytes. It is filled only once, so filling, catching up and
+memory have one round.
 """
 
 import asyncio
 import contextlib
-import os
-import shutil
 import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -31,14 +31,13 @@ from bench.store.clusters import MEMBERS, Cluster, running, until_idle
 from tests.peers import go_programs
 
 _KEYS = sizes.scaled(10_000) * 100
-_VALUE_BYTES = int(os.environ.get("BENCH_VALUE_BYTES", 10))
+_FILLINGS = {"": ("--size=10",), "scattered keys: ": ("--size=256", "--scatter")}  # by the prefix of the rows
 _ROUNDS = sizes.rounds(3)
 _LOAD_S = 2
 _COMMANDS = 15  # in each round
 _GATEWAY_CLIENTS = 32
 _SMALL_PUT_INTERVAL_S = 0.005
 _USER = "--user=bench:secret"
-_ETCDUTL = os.environ.get("BENCH_ETCDUTL", "etcdutl")
 _BALSA = str(Path(sys.executable).with_name("balsa"))
 
 _GATEWAY = {
@@ -55,11 +54,12 @@ _LOGGED_IN = {
 _FILL = "fill the store with one member down, s"
 _CATCH_UP = ("that member catches up, s", "the worst small put while it catches up, ms")
 _MEMORY = "resident memory of the largest member, MiB"
+_READ_ALL = "read all keys from each member, s"
 _SAVE = ("save a snapshot, s", "the worst small put while it saves, ms")
 _RESTORE = ("restore a snapshot, s", "restore a snapshot and start the member, s")
 _RESTART_ONE = "restart one member, s"
 _RESTART_ALL = "restart all members, s"
-_LARGE = (_FILL, *_CATCH_UP, _MEMORY, *_SAVE, *_RESTORE, _RESTART_ONE, _RESTART_ALL)
+_LARGE = (_FILL, *_CATCH_UP, _MEMORY, _READ_ALL, *_SAVE, *_RESTORE, _RESTART_ONE, _RESTART_ALL)
 
 Measure = Callable[[str, Cluster, int], Awaitable[Sequence[float]]]
 """Measures one kind of store in one round, and returns a figure for each of some rows."""
@@ -69,14 +69,13 @@ class _Table:
     """The chosen rows, and the figures of those that have been measured."""
 
     def __init__(self) -> None:
-        self._chosen = go_client.chosen_rows([*_GATEWAY, *_COMMAND_LINE, *_LOGGED_IN, *_LARGE])
+        large = [prefix + row for prefix in _FILLINGS for row in _LARGE]
+        self._chosen = go_client.chosen_rows([*_GATEWAY, *_COMMAND_LINE, *_LOGGED_IN, *large])
+        self.prefix = ""  # of the rows that are being measured
         self.figures: dict[str, Any] = {}
 
     def wants(self, *rows: str) -> bool:
-        return any(row in self._chosen for row in rows)
-
-    def leave_out(self, *rows: str) -> None:
-        self._chosen = [row for row in self._chosen if row not in rows]
+        return any(self.prefix + row in self._chosen for row in rows)
 
     async def take(
         self, rows: Sequence[str], clusters: Mapping[str, Cluster], measure: Measure, rounds: int = _ROUNDS
@@ -92,19 +91,18 @@ class _Table:
         for number, row in enumerate(rows):
             if self.wants(row):
                 of_row = [{kind: turn[kind][number] for kind in turn} for turn in turns]
-                self.figures[row] = go_client.paired(of_row, is_cost=not row.endswith("per s"))
-                print(row, self.figures[row], flush=True)
+                name = self.prefix + row
+                self.figures[name] = go_client.paired(of_row, is_cost=not row.endswith("per s"))
+                print(name, self.figures[name], flush=True)
 
 
 def run() -> dict[str, Any]:
     table = _Table()
-    if table.wants(*_RESTORE) and not shutil.which(_ETCDUTL):
-        print("The rows on restoring are left out, because etcdutl is not on the PATH.", file=sys.stderr)
-        table.leave_out(*_RESTORE)
     if table.wants(*_GATEWAY, *_COMMAND_LINE, *_LOGGED_IN):
         uvloop.run(_on_small_stores(table))
-    if table.wants(*_LARGE):
-        uvloop.run(_on_large_stores(table))
+    for table.prefix, filling in _FILLINGS.items():
+        if table.wants(*_LARGE):
+            uvloop.run(_on_large_stores(table, filling))
     return table.figures
 
 
@@ -122,11 +120,13 @@ async def _on_small_stores(table: _Table) -> None:
                 await table.take([row], clusters, _logged_in(_LOGGED_IN[row], leaders))
 
 
-async def _on_large_stores(table: _Table) -> None:
+async def _on_large_stores(table: _Table, filling: Sequence[str]) -> None:
     async with running(programs=go_client.programs()) as clusters:
-        await table.take([_FILL], clusters, _fill, rounds=1)
+        await table.take([_FILL], clusters, partial(_fill, filling), rounds=1)
         await table.take(_CATCH_UP, clusters, _catch_up, rounds=1)
         await table.take([_MEMORY], clusters, _memory, rounds=1)
+        if table.wants(_READ_ALL):
+            await table.take([_READ_ALL], clusters, _read_all)
         if table.wants(*_SAVE, *_RESTORE):
             await table.take(_SAVE, clusters, _save, _ROUNDS if table.wants(*_SAVE) else 1)
         if table.wants(*_RESTORE):
@@ -194,10 +194,10 @@ def _logged_in(flags: Sequence[str], leaders: Mapping[str, int]) -> Measure:
 # ---- large stores
 
 
-async def _fill(kind: str, cluster: Cluster, turn: int) -> list[float]:
+async def _fill(filling: Sequence[str], kind: str, cluster: Cluster, turn: int) -> list[float]:
     await cluster.kill(await _follower(cluster))
     flags = ("--work=txn", "--clients=8", f"--keys={_KEYS}", f"--total={_KEYS // 100}")
-    return [await _timed(go_client.load(cluster, 0, *flags, f"--size={_VALUE_BYTES}"))]
+    return [await _timed(go_client.load(cluster, 0, *flags, *filling))]
 
 
 async def _catch_up(kind: str, cluster: Cluster, turn: int) -> list[float]:
@@ -207,6 +207,10 @@ async def _catch_up(kind: str, cluster: Cluster, turn: int) -> list[float]:
 
 async def _memory(kind: str, cluster: Cluster, turn: int) -> list[float]:
     return [max(cluster.memory_mib(number)["VmRSS"] for number in cluster.live())]
+
+
+async def _read_all(kind: str, cluster: Cluster, turn: int) -> list[float]:
+    return [await _timed(go_client.load(cluster, 0, "--work=scan", f"--keys={_KEYS}"))]
 
 
 async def _save(kind: str, cluster: Cluster, turn: int) -> list[float]:
@@ -219,7 +223,7 @@ async def _save(kind: str, cluster: Cluster, turn: int) -> list[float]:
 
 async def _restore(kind: str, cluster: Cluster, turn: int) -> list[float]:
     """Restore a store of one member. etcd only copies the file, and indexes the keys when the member starts."""
-    program = [_BALSA, "store"] if kind == "balsa" else [_ETCDUTL]
+    program = [_BALSA, "store"] if kind == "balsa" else [go_client.peer("etcdutl")]
     with cluster.single_member() as alone:
         restoring = _call(*program, "snapshot", "restore", str(_snapshot(cluster)), *alone.restore_flags(0))
         restore_s = await _timed(restoring)

@@ -35,6 +35,7 @@ var (
 	size     = flag.Int("size", 256, "bytes in a value")
 	values   = flag.String("values", "random", "random: text, bytes: which do not compress, or pods: JSON objects that differ in names, IDs and numbers")
 	span     = flag.Int64("span", 100, "how many keys a txn or a range has; for page, how many revisions take turns")
+	scatter  = flag.Bool("scatter", false, "for txn: write the keys in a random order")
 	leases   = flag.Int("leases", 1, "how many leases are renewed in turn")
 	revision = flag.Int64("revision", 0, "the first revision that page reads")
 )

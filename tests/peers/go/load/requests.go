@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -24,11 +25,21 @@ func expect(what string, found, wanted int64) error {
 	return nil
 }
 
+var shuffled = sync.OnceValue(func() []int { return rand.New(rand.NewPCG(1, 1)).Perm(int(*keys)) })
+
+// written returns the number of the key that is written at this turn.
+func written(turn int64) int64 {
+	if *scatter {
+		return int64(shuffled()[turn])
+	}
+	return turn
+}
+
 // putSpan writes the next span of keys in one transaction.
 func putSpan(ctx context.Context, member *clientv3.Client, number int64) error {
 	puts := make([]clientv3.Op, *span)
 	for offset := range *span {
-		puts[offset] = clientv3.OpPut(key((number**span+offset)%*keys), value(number))
+		puts[offset] = clientv3.OpPut(key(written((number**span+offset)%*keys)), value(number))
 	}
 	_, err := member.Txn(ctx).Then(puts...).Commit()
 	return err
