@@ -9,7 +9,7 @@ import pytest
 
 from balsa_store.raft.config import Limits
 from balsa_store.raft.core.compaction import CHEAP_SNAPSHOT_BYTES, FREED_AT_ONCE, LOG_PER_SNAPSHOT, Compaction
-from tests.store.raft.simulated import SimulatedCluster, small
+from tests.store.raft.simulated import SimulatedCluster, ident, small
 
 MIB = 1024 * 1024
 LIMITS = Limits(snapshot_wal_bytes=64 * MIB)
@@ -24,7 +24,7 @@ def compaction(size_bytes: int, log_bytes: int) -> Compaction:
         snapshot_index=1,
         member_id=1,
         log=SimpleNamespace(appended_bytes=log_bytes),
-        snapshots=SimpleNamespace(size_bytes=size_bytes),
+        snapshots=SimpleNamespace(size_bytes=size_bytes, indexes_being_read=list),
     )
     config: Any = SimpleNamespace(limits=LIMITS, snapshot_count=10_000)
     return Compaction(config, storage)
@@ -144,3 +144,24 @@ def test_a_snapshot_spares_a_long_replay(changes: int, records: int, written_kib
     made._log.appended_bytes += written_kib * 1024
     made.note_changes(changes, records)
     assert made.due(2) == due
+
+
+@pytest.mark.parametrize("is_disk_low", [False, True])
+def test_a_follower_that_gets_an_older_snapshot_needs_no_second_one(is_disk_low: bool) -> None:
+    cluster = SimulatedCluster("ABC", snapshot_count=1000, catch_up_entries=0)
+    leader = cluster.elect("A")
+    compaction = leader.replica.compaction
+
+    def write_and_take_a_snapshot() -> int:
+        leader.propose(b"x")
+        cluster.run(0.3)
+        leader.take_snapshot()
+        return compaction.snapshot_index
+
+    older = write_and_take_a_snapshot()
+    _, reader = compaction.for_follower(ident("C"))
+    compaction.is_disk_low = is_disk_low
+    newer = write_and_take_a_snapshot()
+    assert leader.storage.log.base_index == (newer if is_disk_low else older)
+    reader.close()
+    assert write_and_take_a_snapshot() == leader.storage.log.base_index

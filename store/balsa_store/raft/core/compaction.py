@@ -205,6 +205,9 @@ class Compaction:
             del self._log.replaced[-FREED_AT_ONCE:]
             yield
         base = yield from self._catch_up_base()
+        if not self.is_disk_low:
+            # A follower that is getting an older snapshot needs the entries after it, or else a second snapshot.
+            base = min([base, *self._snapshots.indexes_being_read()])
         while self._log.base_index < base:
             self._log.compact(min(self._log.base_index + FREED_AT_ONCE, base))
             yield

@@ -148,6 +148,9 @@ class SnapshotStore:
         self._readers[path] += 1
         return _KnownReader(reader, lambda: self._read_through(path))
 
+    def indexes_being_read(self) -> list[int]:
+        return [_index_of(path.name) for path in self._readers]
+
     def _read_through(self, path: Path) -> None:
         self._readers[path] -= 1
         if not self._readers[path]:
