@@ -15,7 +15,8 @@ PROTOCOL_VERSION = 2
 SESSIONS_VERSION = 3
 CONDITIONS_VERSION = 4
 LEASE_TIME_VERSION = 5
-LATEST_VERSION = LEASE_TIME_VERSION
+COLUMNS_VERSION = 6
+LATEST_VERSION = COLUMNS_VERSION
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -50,6 +51,9 @@ LARGE_TRANSACTIONS = Capability(CONDITIONS_VERSION)
 
 LEASE_TIME = Capability(LEASE_TIME_VERSION)
 """The leader records in the log how long the leases have run, and one command expires several leases."""
+
+COLUMN_SNAPSHOTS = Capability(COLUMNS_VERSION)
+"""The keys of a snapshot have format 2 of `mvcc.snapshot`."""
 
 
 def is_readable(version: int) -> bool:

@@ -12,7 +12,7 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from balsa_base.program import durability
-from balsa_store.mvcc import snapshot
+from balsa_store.mvcc import loader
 from balsa_store.mvcc.messages import TxnRequest
 from balsa_store.mvcc.store import MvccStore
 from balsa_store.raft.core.applier import Applier
@@ -176,7 +176,7 @@ def _starved_stream_loses(right):
     return lambda self, watcher, *more: right(self, watcher, *more) if watcher.stream.has_room else None
 
 
-@_defect("17780", snapshot, "loading")
+@_defect("17780", loader, "loading")
 def _revision_goes_back(right):
     """A member that loads its data takes the revision from the keys, which forget a last deletion."""
 

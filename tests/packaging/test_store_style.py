@@ -36,7 +36,7 @@ def knows_data_versions(node: ast.AST) -> bool:
     """Tell whether the node compares a version, or names one other than the first and the latest."""
     match node:
         case ast.alias(name=name) | ast.Attribute(attr=name):
-            return name in ("SESSIONS_VERSION", "CONDITIONS_VERSION", "LEASE_TIME_VERSION")
+            return name in ("SESSIONS_VERSION", "CONDITIONS_VERSION", "LEASE_TIME_VERSION", "COLUMNS_VERSION")
         case ast.Compare(left=left, comparators=others):
             operands = [left, *others]
         case ast.Call(func=ast.Name(id="min" | "max"), args=operands):

@@ -104,7 +104,7 @@ class ScratchFile:
     def __del__(self) -> None:
         self._space._unused.append(self._descriptor)
 
-    def append(self, data: bytes) -> int | None:
+    def append(self, data: bytes | memoryview) -> int | None:
         """Write data, and return its offset, or None if the disk has not taken all of it."""
         offset = self.size_bytes
         try:

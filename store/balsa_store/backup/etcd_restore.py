@@ -15,8 +15,9 @@ from balsa_store.backup.etcd_buckets import NUMBER
 from balsa_store.bbolt.reader import Reader
 from balsa_store.lease.table import Lease, LeaseTable
 from balsa_store.mvcc.index import TO_THE_END
+from balsa_store.mvcc.loader import rebuild
 from balsa_store.mvcc.messages import Record
-from balsa_store.mvcc.snapshot import Damaged, rebuild
+from balsa_store.mvcc.snapshot import Damaged
 from balsa_store.mvcc.store import FIRST_REVISION
 from balsa_store.protobuf.reader import declare, read
 from balsa_store.state.lease_keeper import LeaseKeeper

@@ -18,6 +18,7 @@ from balsa_store.raft.storage.disk import OsDisk
 from balsa_store.raft.storage.log import RESTORED_INDEX, RESTORED_TERM
 from balsa_store.raft.storage.snapshot import SnapshotMeta, SnapshotStore
 from balsa_store.state.machine import StoreMachine
+from balsa_store.state.machine_snapshot import MachineView
 
 
 def write_cluster(parent: Path, machine: StoreMachine, peer_urls: Mapping[str, str], token: str) -> None:
@@ -42,7 +43,9 @@ def write(data_dir: Path, machine: StoreMachine, membership: Membership, seed: b
         if seed:
             origin.write(OsDisk(), member, seed)
         meta = SnapshotMeta(RESTORED_INDEX, RESTORED_TERM, membership)
-        with closing(machine.snapshot()) as view, snapshots.write(meta) as writer:
+        # A large store switches to columns as soon as it runs, so its first start need not wait for rows.
+        view = MachineView(machine, has_columns=machine.store.is_large)
+        with closing(view), snapshots.write(meta) as writer:
             writer.write_all(view.chunks())
             writer.finish()
         durability.sync_directory(member)

@@ -1,5 +1,5 @@
-"""A member's background tasks: freeing compacted memory, maintaining scratch files, auto-compaction, progress
-notifications, and sweeping connections.
+"""A member's background tasks: freeing compacted memory, maintaining scratch files, choosing the format of
+snapshots, auto-compaction, progress notifications, and sweeping connections.
 
 Auto-compaction runs on the leader only. `periodic` samples the revision and compacts to the one that was
 current a period ago; `revision` keeps the last N.
@@ -10,16 +10,19 @@ import gc
 import os
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NoReturn
 
 from balsa_base.program import logs
 from balsa_base.program.scratch import ScratchSpace
 from balsa_base.program.ticks import POLL_S, tick
 from balsa_store.api.http.server import Server
+from balsa_store.data_version import COLUMN_SNAPSHOTS
 from balsa_store.member.settings import Retention
 from balsa_store.mvcc.errors import Compacted, RequestError
 from balsa_store.mvcc.messages import CompactionRequest
 from balsa_store.raft.interface import Role
+from balsa_store.service import capabilities
 from balsa_store.service.service import StoreService
 from balsa_store.state.machine import RELEASE_STEP
 
@@ -44,6 +47,16 @@ async def release_memory(service: StoreService) -> None:
     while True:
         more = service.machine.release_some(RELEASE_STEP)
         await (asyncio.sleep(RELEASE_PAUSE_S) if more else tick(RELEASE_INTERVAL_S))
+
+
+async def switch_to_columns(service: StoreService) -> None:
+    """Enable the snapshots that load faster once the store is large. Until then, it keeps its data version."""
+    while not service.machine.has(COLUMN_SNAPSHOTS):
+        await tick(IDLE_INTERVAL_S)
+        if service.machine.store.is_large and service.engine.status().role is Role.LEADER:
+            with suppress(RequestError):  # It falls due again, on some leader.
+                if await capabilities.enable(service, COLUMN_SNAPSHOTS):
+                    log.info("the store is large, so it now writes snapshots in columns")
 
 
 async def tend_scratch(scratch: ScratchSpace) -> None:

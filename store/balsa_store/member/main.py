@@ -300,6 +300,7 @@ def _background(
         quota.watch_size(service),
         named_writes.expire_sessions(service),
         housekeeping.release_memory(service),
+        _forever(housekeeping.switch_to_columns(service)),
         housekeeping.shrink_log(service),
         housekeeping.tend_collector(service),
         *map(housekeeping.sweep_connections, servers),

@@ -7,8 +7,9 @@ record that needs it. When a compaction leaves few records in many files, the st
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from itertools import accumulate
+from itertools import batched, groupby, repeat
 from struct import Struct
+from typing import cast
 from weakref import WeakSet
 
 import msgspec
@@ -16,33 +17,34 @@ from isal.isal_zlib import crc32
 
 from balsa_base.program import scratch
 from balsa_base.program.scratch import ScratchFile, ScratchSpace
+from balsa_store.mvcc import columns
+from balsa_store.mvcc.columns import ROW, Columns
 from balsa_store.mvcc.messages import CompressedRecord, KeptRecord, Record
 from balsa_store.mvcc.sizes import MEMORY_OVERHEAD_BYTES
 
 SMALL_VALUE_BYTES = 64  # smaller values stay in memory, since the saving does not pay for a system call
 BLOCK_BYTES = 256 * 1024
-_BLOCK_RECORDS = 256  # this keeps a record's number among the small integers that Python shares
 _READ_COST_BYTES = 4096  # One system call takes about as long as copying this much.
+_READ_TOGETHER_FROM = 32  # Fewer records do not repay the search for blocks that they share.
 _SPARE_FILES = 2  # the oldest and the newest file are only partly used
 _MOST_FILES_SHARE = 2  # the files may take this multiple of the store's size
 
-# Mod revision, create revision, lease and size of the value; start, size and CRC-32 of what is stored.
-_ROW = Struct("<qqqIIII")
-_ROW_BYTES = _ROW.size
-_pack_row = _ROW.pack
-_unpack_row = _ROW.unpack_from
+_ROW_BYTES = ROW.size
+_pack_row = ROW.pack
+_unpack_row = ROW.unpack_from
+_unpack_value_bytes = Struct("<24xI").unpack_from
 _unpack_numbers = Struct("<qqq").unpack_from
 _unpack_modified, _unpack_created, _unpack_lease = (Struct(f"<{8 * at}xq").unpack_from for at in range(3))
 
 
-class _Block(msgspec.Struct, gc=False):
+class _Block(msgspec.Struct, gc=False, eq=False):
     """Values that are written together, with a row of numbers for each. It holds them until it has an `offset`."""
 
     file: ScratchFile
     rows: bytearray
     values: list[bytes]
     decompress: Callable[[bytes], bytes] | None = None  # set if the values are stored compressed
-    offset: int | None = None
+    offset: int | None = None  # This plus a row's start is the position of its value in the file.
 
 
 class ColdRecord(msgspec.Struct, frozen=True, gc=False):
@@ -73,7 +75,7 @@ class ColdRecord(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def value_bytes(self) -> int:
-        size_bytes: int = _unpack_row(self.block.rows, self.number * _ROW_BYTES)[3]
+        size_bytes: int = _unpack_value_bytes(self.block.rows, self.number * _ROW_BYTES)[0]
         return size_bytes
 
     @property
@@ -98,21 +100,22 @@ class ColdRecord(msgspec.Struct, frozen=True, gc=False):
         return Record(self.key, b"", created, modified, self.version, lease)
 
 
-def read_together(records: Sequence[KeptRecord]) -> list[Record]:
-    """Return the plain form of each record. A block that has many of their values is read with one system call."""
-    blocks = [record.block for record in records if type(record) is ColdRecord]
-    by_id = dict(zip(map(id, blocks), blocks, strict=True))
+def plain(records: Sequence[KeptRecord]) -> list[Record]:
+    """Return the plain form of each record. Values that are neighbours in a file are read with one system call."""
+    if len(records) < _READ_TOGETHER_FROM or type(records[0]) is not ColdRecord:
+        return [record if type(record) is Record else record.plain() for record in records]
     contents = {
-        block_id: _read_if_worthwhile(by_id[block_id], count)
-        for block_id, count in Counter(map(id, blocks)).items()
-        if count > 1
+        block: _read_if_worthwhile(block, count)
+        for block, count in Counter(_blocks_of(records)).items()
+        if count > 1 and block is not None
     }
     plain_records = []
     for record in records:
-        if type(record) is ColdRecord and (content := contents.get(id(block := record.block))):
+        if type(record) is ColdRecord and (read := contents.get(block := record.block)):
+            first, content = read
             row = _unpack_row(block.rows, record.number * _ROW_BYTES)
             modified, created, lease, value_bytes, start, size_bytes, checksum = row
-            value = content[start : start + size_bytes]
+            value = content[start - first : start - first + size_bytes]
             if crc32(value) == checksum:  # Otherwise `plain` reads it again, and reports the damage.
                 if size_bytes < value_bytes and block.decompress is not None:
                     value = block.decompress(value)
@@ -122,13 +125,72 @@ def read_together(records: Sequence[KeptRecord]) -> list[Record]:
     return plain_records
 
 
-def _read_if_worthwhile(block: _Block, wanted_values: int) -> bytes:
-    _, _, _, _, last_start, last_bytes, _ = _unpack_row(block.rows, len(block.rows) - _ROW_BYTES)
-    size_bytes = last_start + last_bytes
-    if block.offset is None or size_bytes > wanted_values * _READ_COST_BYTES:
-        return b""
-    content = block.file.read_unchecked(block.offset, size_bytes)
-    return content if len(content) == size_bytes else b""
+def value_sizes(records: Sequence[KeptRecord]) -> list[int]:
+    """Return each record's `value_bytes`, without a call for each."""
+    return [
+        len(record.value)
+        if type(record) is Record
+        else _unpack_value_bytes(record.block.rows, record.number * _ROW_BYTES)[0]
+        if type(record) is ColdRecord
+        else record.value_bytes
+        for record in records
+    ]
+
+
+def in_columns(records: Sequence[KeptRecord]) -> list[Columns]:
+    """Return the records in columns. Those that follow each other in a block are copied from it as they are."""
+    found: list[Columns] = []
+    converted = 0  # The records before this position are in `found`.
+
+    def convert_up_to(position: int) -> None:
+        parts = batched(plain(records[converted:position]), columns.MAX_RECORDS, strict=False)
+        found.extend(map(Columns.from_records, parts))
+
+    end = 0
+    for block, neighbours in groupby(_blocks_of(records)):
+        start = end
+        end += len(list(neighbours))
+        if block is None or end - start < _READ_TOGETHER_FROM:
+            continue
+        if copy := _copied(block, cast("Sequence[ColdRecord]", records[start:end])):
+            convert_up_to(start)
+            found.append(copy)
+            converted = end
+    convert_up_to(len(records))
+    return found
+
+
+def _blocks_of(records: Sequence[KeptRecord]) -> list[_Block | None]:
+    return [record.block if type(record) is ColdRecord else None for record in records]
+
+
+def _copied(block: _Block, records: Sequence[ColdRecord]) -> Columns | None:
+    """Return None if the values have to be read one by one, which also reports any damage."""
+    numbers = range(records[0].number, records[0].number + len(records))
+    if block.decompress is not None or [record.number for record in records] != list(numbers):
+        return None
+    rows = bytes(block.rows[numbers.start * _ROW_BYTES : numbers.stop * _ROW_BYTES])
+    if (values := _read(block, columns.extent(rows))) is None:
+        return None
+    keys = [record.key for record in records]
+    copy = Columns(keys, [record.version for record in records], rows, memoryview(values))
+    return copy if copy.matches_checksums else None
+
+
+def _read_if_worthwhile(block: _Block, wanted_values: int) -> tuple[int, bytes] | None:
+    """Return the start of the block's first value, and all of its values."""
+    extent = columns.extent(block.rows)
+    if len(extent) > wanted_values * _READ_COST_BYTES or (values := _read(block, extent)) is None:
+        return None
+    return extent.start, values
+
+
+def _read(block: _Block, extent: range) -> bytes | None:
+    """Read several values without checking them. Return None if the file does not have them all."""
+    if block.offset is None:
+        return None
+    values = block.file.read_unchecked(block.offset + extent.start, len(extent))
+    return values if len(values) == len(extent) else None
 
 
 class ColdValues:
@@ -189,7 +251,7 @@ class ColdValues:
         )
         block.values.append(stored)
         self._block_bytes = start + size_bytes
-        if start + size_bytes >= BLOCK_BYTES or number == _BLOCK_RECORDS - 1:
+        if start + size_bytes >= BLOCK_BYTES or number == columns.MAX_RECORDS - 1:
             self._write(block)
         return ColdRecord(record.key, record.version, block, number)
 
@@ -201,41 +263,33 @@ class ColdValues:
             self._has_left_out = True
             return list(records)
         kept: list[KeptRecord] = []
-        for start in range(0, len(records), _BLOCK_RECORDS):
-            part = records[start : start + _BLOCK_RECORDS]
+        for part in batched(records, columns.MAX_RECORDS, strict=False):
             plain = [
                 record for record in part if type(record) is Record and len(record.value) >= SMALL_VALUE_BYTES
             ]
             if len(plain) == len(part):
-                kept += self._kept_as_block(plain, store_bytes)
+                kept += self.kept_as_block(Columns.from_records(plain), store_bytes) or plain
             else:
                 kept += [self.kept(record, store_bytes) for record in part]
         return kept
 
-    def _kept_as_block(self, records: list[Record], store_bytes: int) -> Sequence[KeptRecord]:
-        values = [record.value for record in records]
-        sizes = list(map(len, values))
+    def kept_as_block(self, records: Columns, store_bytes: int) -> list[KeptRecord] | None:
+        """Write the values to a scratch file as they are, and return the records to keep. Return None if the store
+        is small, or the values cannot be written."""
+        if store_bytes < scratch.LARGE_STATE_BYTES:
+            self._has_left_out = True
+            return None
         if self._room_bytes <= 0:
             self._begin_file(store_bytes)
-        self._room_bytes -= sum(sizes) + sum([len(record.key) + MEMORY_OVERHEAD_BYTES for record in records])
+        count = len(records.keys)
+        self._room_bytes -= records.payload_bytes + count * MEMORY_OVERHEAD_BYTES
         if self._block is None:
-            return records
-        rows = [
-            _pack_row(
-                record.mod_revision,
-                record.create_revision,
-                record.lease,
-                size,
-                end - size,
-                size,
-                crc32(record.value),
-            )
-            for record, size, end in zip(records, sizes, accumulate(sizes), strict=True)
-        ]
-        self._write(block := _Block(self._block.file, bytearray().join(rows), values))
-        return [
-            ColdRecord(record.key, record.version, block, number) for number, record in enumerate(records)
-        ]
+            return None
+        file = self._block.file
+        if (offset := self._append(file, records.values)) is None:
+            return None
+        block = _Block(file, bytearray(records.rows), [], offset=offset - columns.extent(records.rows).start)
+        return list(map(ColdRecord, records.keys, records.versions, repeat(block), range(count)))
 
     def _block_for(self, decompress: Callable[[bytes], bytes]) -> _Block | None:
         """Return the block of values to which one compressed for `decompress` can be added. A block has one
@@ -261,16 +315,19 @@ class ColdValues:
 
     def _write(self, block: _Block) -> None:
         """Write a block of values to its scratch file. On failure, values stay in memory until the next file."""
-        block.offset = block.file.append(b"".join(block.values))
-        if block.offset is None:
-            self._block = None
-            self._has_left_out = True
-            return
-        block.rows = block.rows.copy()  # a copy has no spare capacity
-        block.values = []
-        if block is self._block:
+        block.offset = self._append(block.file, b"".join(block.values))
+        if block.offset is not None:
+            block.rows = block.rows.copy()  # a copy has no spare capacity
+            block.values = []
             self._block = _Block(block.file, bytearray(), [])
             self._block_bytes = 0
-        if self._has_left_out:
+
+    def _append(self, file: ScratchFile, values: bytes | memoryview) -> int | None:
+        offset = file.append(values)
+        if offset is None:
+            self._block = None
+            self._has_left_out = True
+        elif self._has_left_out:
             self._has_left_out = False
             self.may_take_older = True
+        return offset

@@ -18,7 +18,6 @@ from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from sys import hash_info
-from typing import cast
 
 import msgspec
 from sortedcontainers import SortedList
@@ -48,9 +47,10 @@ _Entry = KeptRecord | _History
 
 
 class KeyIndex:
-    def __init__(self) -> None:
+    def __init__(self, bounds: Sequence[bytes] = ()) -> None:
+        """Create an empty index. It takes many keys faster with the `bounds` of an index that had the same keys."""
         self._shards: list[dict[bytes, _Entry]] = [{} for _ in range(1 << _SHARD_BITS)]
-        self._live = SortedMap[_Entry]()
+        self._live = SortedMap[_Entry](bounds)
         self._dead = SortedKeys()
 
     def __len__(self) -> int:
@@ -65,6 +65,10 @@ class KeyIndex:
         return self._shards[hash(key) >> _SHIFT & _MASK]
 
     # -- reading --
+
+    def bounds(self) -> list[bytes]:
+        """Return ascending keys that divide the live keys into parts of some hundreds."""
+        return self._live.bounds()
 
     def current(self, key: bytes) -> KeptRecord | None:
         """Return the live record of a key, or None."""
@@ -203,9 +207,12 @@ class KeyIndex:
                 new.append(record)
             else:
                 others.append(record)
-        new.sort(key=_key)
-        self._live.add_sorted(list(map(_key, new)), cast("list[_Entry]", new))
+        self._live.add_all(list(map(_key, new)), new)
         return others
+
+    def sorting(self) -> Iterator[None]:
+        """Sort the keys that were added in bulk, some hundreds at each `next`. Otherwise requests would do it."""
+        return self._live.sorting()
 
     def compact(self, key: bytes, revision: int) -> list[KeptRecord]:
         """Drop a key's records that no read at or after `revision` can see, and return them."""

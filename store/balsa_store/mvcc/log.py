@@ -22,6 +22,20 @@ _numbers = Struct("<qqqq")
 _mod_revision = attrgetter("mod_revision")
 
 
+def rolling_hashes(records: Sequence[Record], last_hash: int) -> list[int]:
+    """Return the hash after each of these changes, which follow the one with `last_hash`. Raises struct.error."""
+    pack = _numbers.pack
+    return [
+        last_hash := crc32(
+            pack(record.mod_revision, record.create_revision, record.version, record.lease)
+            + record.key
+            + record.value,
+            last_hash,
+        )
+        for record in records
+    ]
+
+
 class RevisionLog:
     def __init__(self, base_hash: int = 0) -> None:
         self._records: list[KeptRecord] = []
@@ -52,24 +66,13 @@ class RevisionLog:
         self._hashes.append(self.last_hash)
         self._records.append(kept or record)
 
-    def extend(self, records: Sequence[Record], kept: Sequence[KeptRecord]) -> None:
-        """Append several changes, which are stored in the form that they have in `kept`."""
-        last = self.last_hash
-        pack = _numbers.pack
-        hashes = [
-            last := crc32(
-                pack(record.mod_revision, record.create_revision, record.version, record.lease)
-                + record.key
-                + record.value,
-                last,
-            )
-            for record in records
-        ]
-        self._hashes.fromlist(hashes)
+    def extend(self, kept: Sequence[KeptRecord], hashes: Sequence[int]) -> None:
+        """Append several changes with their `rolling_hashes`."""
+        self._hashes.extend(hashes)
         self._records += kept
-        self.last_hash = last
-        if records:
-            self.last_revision = records[-1].mod_revision
+        if kept:
+            self.last_hash = hashes[-1]
+            self.last_revision = kept[-1].mod_revision
 
     def replace(self, position: int, record: KeptRecord) -> None:
         """Replace the change at a position by another form of it, such as one whose value is in a file."""
@@ -84,6 +87,9 @@ class RevisionLog:
 
     def slice(self, start: int, limit: int) -> list[KeptRecord]:
         return self._records[start : start + limit]
+
+    def hashes(self, start: int, limit: int) -> list[int]:
+        return self._hashes[start : start + limit].tolist()
 
     def whole_revisions(self, start: int, limit: int, before: int | None = None) -> list[KeptRecord]:
         """Return about `limit` changes from the position `start` on, never a part of a revision.

@@ -14,7 +14,7 @@ from sys import maxsize
 from typing import Any, overload
 
 from balsa_store.mvcc import slices
-from balsa_store.mvcc.cold import ColdRecord, read_together
+from balsa_store.mvcc.cold import ColdRecord, plain, value_sizes
 from balsa_store.mvcc.errors import Compacted, EmptyKey, FutureRevision
 from balsa_store.mvcc.index import TO_THE_END, KeyIndex
 from balsa_store.mvcc.log import RevisionLog
@@ -25,7 +25,6 @@ from balsa_store.mvcc.slices import Steps
 UNDO_LIMIT = 20_000
 _UNDO_KEYS = 100
 _UNDO_SLICE_BLOCKS = 16
-_READ_TOGETHER_FROM = 32  # Fewer records do not repay the search for blocks that they share.
 
 _SORT_KEYS: dict[str, Callable[[KeptRecord], Any]] = {
     "VERSION": attrgetter("version"),
@@ -115,7 +114,7 @@ def in_slices(records: Sequence[Record], most_records: int, most_bytes: int) -> 
 
 def _value_sizes(records: Sequence[KeptRecord], start: int, stop: int) -> list[int]:
     kept = records.kept if isinstance(records, _LazyRecords) else records
-    return [len(it.value) if type(it) is Record else it.value_bytes for it in kept[start:stop]]
+    return value_sizes(kept[start:stop])
 
 
 class _LazyRecords(Sequence[Record]):
@@ -165,17 +164,11 @@ def walk(
         limit = slices.SLICE_KEYS
 
 
-def plain(records: Sequence[KeptRecord]) -> list[Record]:
-    if len(records) >= _READ_TOGETHER_FROM and type(records[0]) is ColdRecord:
-        return read_together(records)
-    return [record if type(record) is Record else record.plain() for record in records]
-
-
 def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> RangeResponse:
     """Build a range response for a single key from its record. This is the fast path, which most reads take."""
     if record is None:
         return RangeResponse(now, [])
-    if request.count_only or not _passes_revision_filters(request, record):
+    if request.count_only or (_has_filters(request) and not _passes_revision_filters(request, record)):
         return RangeResponse(now, [], count=1)
     return RangeResponse(now, _without_values([record]) if request.keys_only else [record.plain()], count=1)
 

@@ -17,15 +17,17 @@ Compaction has two parts. `compact` moves the limit of what may be read, at once
 memory in small steps, whenever the shell finds time; it changes nothing that can be observed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import islice
 
+from balsa_base.program import scratch as scratch_files
 from balsa_base.program.scratch import ScratchSpace
 from balsa_store.mvcc import repacking, sizes, slices
-from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdValues
+from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdValues, plain
 from balsa_store.mvcc.compression import Compression
 from balsa_store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
 from balsa_store.mvcc.index import KeyIndex
-from balsa_store.mvcc.log import RevisionLog
+from balsa_store.mvcc.log import RevisionLog, rolling_hashes
 from balsa_store.mvcc.messages import (
     CompactionRequest,
     CompactionResponse,
@@ -42,7 +44,7 @@ from balsa_store.mvcc.messages import (
     TxnRequest,
     TxnResponse,
 )
-from balsa_store.mvcc.query import check_range, plain, read_range, read_revision, reading_range
+from balsa_store.mvcc.query import check_range, read_range, read_revision, reading_range
 from balsa_store.mvcc.sizes import DELETION_BYTES, MEMORY_OVERHEAD_BYTES, RECORD_OVERHEAD_BYTES
 from balsa_store.mvcc.slices import Steps, finished
 from balsa_store.mvcc.txn import (
@@ -59,6 +61,7 @@ from balsa_store.mvcc.txn import (
 )
 
 FIRST_REVISION = 1  # an empty store's revision, as in etcd
+_SORTED_LEAVES = 8  # Sorting this many leaves of the index takes a few milliseconds.
 
 
 class MvccStore:
@@ -79,6 +82,12 @@ class MvccStore:
         self._to_free: list[list[KeptRecord]] = []  # a long revision's records, which leave the log at once
         self._repacking: repacking.Work | None = None
         self._moving: repacking.Work | None = None  # the work that moves older values to files
+        self.sorting: Iterator[None] = iter(())  # the work that sorts the keys of a loaded snapshot
+
+    @property
+    def is_large(self) -> bool:
+        """Return whether the values belong in scratch files."""
+        return self.plain_bytes >= scratch_files.LARGE_STATE_BYTES
 
     @property
     def is_in_use(self) -> bool:
@@ -258,6 +267,11 @@ class MvccStore:
         self.size_bytes += sign * size_bytes
         self.plain_bytes += sign * plain_bytes
 
+    def count_values(self, count: int, payload_bytes: int) -> None:
+        """Add the sizes of records that are no deletions, and whose keys and values have `payload_bytes`."""
+        self.size_bytes += payload_bytes + count * RECORD_OVERHEAD_BYTES
+        self.plain_bytes += payload_bytes + count * MEMORY_OVERHEAD_BYTES
+
     def kept(self, record: Record) -> KeptRecord:
         """Return a record as it is kept in memory: in a large enough store, its value is compressed or in a scratch
         file.
@@ -282,7 +296,7 @@ class MvccStore:
         """Free about `limit` compacted changes, and return False when there is nothing more to do. The changes of
         the compact revision itself stay in the log, because a watch may start there.
         """
-        if self.move_some(limit):
+        if self.move_some(limit) or len(list(islice(self.sorting, _SORTED_LEAVES))) == _SORTED_LEAVES:
             return True
         if self.pins or any(floor < self.compact_revision for floor in self._read_floors):
             return False
@@ -451,7 +465,7 @@ class MvccStore:
                 self.leases.detach(lease, record.key)
         deletions = [Record(key, b"", 0, revision, 0) for key in keys]
         self.index.insert_deletions(deletions)
-        self.log.extend(deletions, deletions)
+        self.log.extend(deletions, rolling_hashes(deletions, self.log.last_hash))
         self.count(deletions)
         self._events += map(Event, deletions, previous)
         return previous

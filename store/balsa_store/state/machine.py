@@ -27,7 +27,7 @@ from balsa_store.auth.table import AuthTable
 from balsa_store.data_version import Capability
 from balsa_store.errors import Corrupt
 from balsa_store.lease.table import Lease, LeaseTable, Stamp
-from balsa_store.mvcc import slices, snapshot
+from balsa_store.mvcc import loader, slices
 from balsa_store.mvcc.errors import NoSpace, RequestError
 from balsa_store.mvcc.messages import (
     CompactionRequest,
@@ -143,7 +143,7 @@ class StoreMachine:
 
     def snapshot(self) -> MachineView:
         assert not self.is_midway, "a snapshot of a part of an entry"
-        return MachineView(self)
+        return MachineView(self, self.has(data_version.COLUMN_SNAPSHOTS))
 
     def count_changes(self) -> tuple[int, int]:
         """Return a count of key changes, which only a restore resets, and the cost of a snapshot in records."""
@@ -152,7 +152,7 @@ class StoreMachine:
         return store.log.dropped + len(store.log), records
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        put_in_place = snapshot.finished(self.load(chunks))
+        put_in_place = slices.finished(self.load(chunks))
         put_in_place()
 
     def load(self, chunks: Iterable[bytes]) -> Loading:
@@ -166,7 +166,7 @@ class StoreMachine:
         table.keeps_time = data_version.LEASE_TIME.is_in(head.version)
         table.time_records = head.time_records
         table.time_ms = head.time_ms
-        store = yield from snapshot.loading(keys, table, self._scratch)
+        store = yield from loader.loading(keys, table, self._scratch)
 
         def put_in_place() -> None:
             self._retired.append(self.store)

@@ -60,7 +60,7 @@ class State(Protocol):
 class MachineView:
     """The state at one moment, in chunks; see `MvccView` for why that costs nothing."""
 
-    def __init__(self, machine: State) -> None:
+    def __init__(self, machine: State, has_columns: bool) -> None:
         self._alarms = sorted(machine.alarms)
         self._users = None if machine.auth.is_pristine else machine.auth.dump()
         self._downgrade = machine.downgrade
@@ -71,7 +71,7 @@ class MachineView:
         self._last_serial = machine.leases.last_serial
         self._serials = machine.leases.serials.copy()
         self._lease_time = machine.leases.time_records, machine.leases.time_ms
-        self._keys = snapshot.MvccView(machine.store)
+        self._keys = snapshot.MvccView(machine.store, has_columns)
 
     def chunks(self) -> Iterator[bytes]:
         try:
@@ -132,13 +132,13 @@ class Head:
         self.sessions: list[Session] = []
 
 
-def _split(chunks: Iterable[bytes], head: Head) -> Iterator[bytes]:
+def _split(chunks: Iterable[bytes], head: Head) -> Iterator[memoryview]:
     """Yield the key-value chunks of a snapshot, and decode its other chunks, such as leases, users and alarms, into
     `head`. Raises Damaged.
     """
     for chunk in chunks:
         kind = chunk[:1]
-        body = chunk[1:]
+        body = memoryview(chunk)[1:]
         try:
             if kind == _KEYS:
                 yield body
@@ -154,7 +154,7 @@ def _split(chunks: Iterable[bytes], head: Head) -> Iterator[bytes]:
             elif kind == _LEASE_TIME:
                 head.time_records, head.time_ms = _decode_lease_time(body)
             elif kind == _DOWNGRADE:
-                head.downgrade = body.decode()
+                head.downgrade = str(body, "utf-8")
             elif kind == _VERSION:
                 head.version, head.session_clock = _decode_version(body)
             elif kind == _SESSION:
@@ -165,7 +165,7 @@ def _split(chunks: Iterable[bytes], head: Head) -> Iterator[bytes]:
             raise snapshot.Damaged(f"a chunk of the snapshot cannot be read: {error}") from error
 
 
-def read(chunks: Iterable[bytes]) -> tuple[Head, Iterator[bytes]]:
+def read(chunks: Iterable[bytes]) -> tuple[Head, Iterator[memoryview]]:
     """Decode the chunks that come before the keys, and return them with the chunks of the keys. Raises Damaged."""
     head = Head()
     keys = _split(chunks, head)

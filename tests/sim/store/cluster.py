@@ -3,6 +3,7 @@
 import math
 from collections.abc import Callable, Sequence
 
+from balsa_base.program.scratch import ScratchSpace
 from balsa_store.data_version import LATEST_VERSION, SESSIONS_VERSION
 from balsa_store.raft.config import Join, Limits
 from balsa_store.raft.interface import Member
@@ -57,6 +58,10 @@ class Cluster:
     def begin(self) -> None:
         for name in self._first:
             self.members[name].boot()
+
+    def scratch(self) -> ScratchSpace | None:
+        """Return where a member that starts keeps its values once the store is large."""
+        return None
 
     def initial_names(self, name: str) -> Sequence[str]:
         return self._first if name in self._first else [name]

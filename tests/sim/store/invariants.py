@@ -274,7 +274,7 @@ class Invariants:
         for record in records:
             if self.events and record.mod_revision < self.events[-1].mod_revision:
                 self.fail(f"revision {record.mod_revision} after {self.events[-1].mod_revision}")
-            self.events.append(record)
+            self.events.append(record.plain())
 
     # Promises
 

@@ -88,7 +88,7 @@ class SimMember:
         self.boots += 1
         self.world.trace(self.name, f"boots ({self.boots})")
         self.keeper = LeaseKeeper(self.clock)
-        self.machine = StoreMachine(self.keeper)
+        self.machine = StoreMachine(self.keeper, scratch=self.cluster.scratch())
         self.config = RaftConfig(
             name=self.name,
             data_dir=Path("/") / self.name,

@@ -27,6 +27,8 @@ from balsa_store.client.fence import Fence
 from balsa_store.client.session import Session
 from balsa_store.data_version import LATEST_VERSION, LEASE_STAMPS
 from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc import cold
+from balsa_store.mvcc.sorted_map import SortedMap
 from balsa_store.raft.core import adapter, applier, pending_changes, safety
 from balsa_store.raft.core.adapter import Core
 from balsa_store.raft.core.applier import Applier
@@ -137,7 +139,7 @@ def scenario(name: str) -> str:
     """Return the scenario in which this defect can show."""
     if name == "lease-switched-beside-an-old-member":  # it needs both leases and old members
         return "client"
-    if name.startswith(("repair-", "restore-")):
+    if name.startswith(("repair-", "restore-", "large-")):
         return name.partition("-")[0]
     return "hop" if name.startswith("client-") else "raft"
 
@@ -148,6 +150,21 @@ def mutation(name: str, where: Any, attribute: str) -> Callable[[Callable[[Any],
         return make
 
     return register
+
+
+# A large store
+
+
+@mutation("large-leaf-read-before-it-is-sorted", SortedMap, "_spans")
+def _unsorted_spans(right: Any) -> Any:
+    return _rewritten(SortedMap, "_spans", "self._sorted(leaf)", "self._keys[leaf]")[2](right)
+
+
+@mutation("large-block-copied-with-gaps", cold, "_copied")
+def _copied_with_gaps(right: Any) -> Any:
+    return _rewritten(cold, "_copied", " or [record.number for record in records] != list(numbers)", "")[2](
+        right
+    )
 
 
 # Repair and restore

@@ -30,6 +30,8 @@ FOUND_BY = {
     "removed-member-runs-on": 4,
     "repair-keeps-its-term": 0,
     "restore-begins-without-all-members": 0,
+    "large-leaf-read-before-it-is-sorted": 0,
+    "large-block-copied-with-gaps": 0,
     "fsync-dropped": 2,
     "acknowledged-before-the-sync": 0,
     "torn-tail-not-cut": 5,

@@ -28,6 +28,11 @@ def test_seed_of_a_recovery(seed: int, scenario: str) -> None:
     assert_holds(seed, scenario)
 
 
+@pytest.mark.parametrize("seed", later_cases_slow(range(SEEDS), 1))
+def test_seed_of_a_large_store(seed: int) -> None:
+    assert_holds(seed, "large")
+
+
 def test_seed_that_removes_the_leader_of_two() -> None:
     assert not SCENARIOS["hop"](9245).run().violation
 

@@ -9,6 +9,7 @@ from balsa_base.encodings.protobuf import Malformed
 from balsa_store.backup import etcd_keys
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import snapshot
+from balsa_store.mvcc.loader import loading, rebuild
 from balsa_store.mvcc.messages import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -17,7 +18,8 @@ from balsa_store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from balsa_store.mvcc.snapshot import Damaged, MvccView, finished, loading
+from balsa_store.mvcc.slices import finished
+from balsa_store.mvcc.snapshot import Damaged, MvccView
 from balsa_store.mvcc.store import MvccStore
 from tests.store.backup.etcd_buckets_support import entries_of, record, revision
 
@@ -98,7 +100,7 @@ def test_deleting_all_keys_adds_less_than_half_to_the_usage(value):
 
 @pytest.mark.parametrize("version", [127, 128, 2**62])
 def test_a_leaf_has_room_for_any_version(version):
-    store = snapshot.rebuild(9, 9, [Record(b"key", b"value", 2, 3, version)], [], LeaseTable())
+    store = rebuild(9, 9, [Record(b"key", b"value", 2, 3, version)], [], LeaseTable())
     assert entries_of(etcd_keys.key_leaves(MvccView(store))) == [
         (revision(3), record(b"key", b"value", 2, 3, version))
     ]
@@ -123,7 +125,7 @@ def test_keys_whose_age_follows_a_pattern_are_sorted_in_short_steps(fields):
         for user in range(20_000 // fields)
         for field in range(fields)
     ]
-    view = MvccView(snapshot.rebuild(200_000, 200_000, base, [], LeaseTable()))
+    view = MvccView(rebuild(200_000, 200_000, base, [], LeaseTable()))
     runs = list(etcd_keys._by_revision(view.base()))
     assert sum(map(len, runs)) == 20_000
     assert max(map(len, runs)) < 5000

@@ -178,7 +178,7 @@ def test_a_restore_that_fails_leaves_no_directory_that_a_member_would_take(
     snapshot_command.main(["save", str(tmp_path / "file"), "--data-dir", str(tmp_path / "old")])
     restore = ["restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new")]
     with monkeypatch.context() as patch:
-        patch.setattr(type(machine), "snapshot", Mock(side_effect=OSError("no space")))
+        patch.setattr(new_members.MachineView, "chunks", Mock(side_effect=OSError("no space")))
         assert (snapshot_command.main(restore), (tmp_path / "new").exists()) == (1, False)
     assert snapshot_command.main(restore) == 0
     assert sorted(path.name for path in tmp_path.iterdir()) == ["file", "new", "old"]

@@ -1,12 +1,15 @@
 """A leader compacts by itself, by age or by the number of revisions; and `balsa store certs`."""
 
 import datetime
+from contextlib import suppress
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from cryptography import x509
 
 from balsa_store.cli import certs_command
+from balsa_store.errors import TimedOut
 from balsa_store.member import housekeeping
 from balsa_store.member.settings import Retention
 from balsa_store.raft.interface import Role
@@ -45,6 +48,22 @@ async def test_when_and_how_far_it_compacts(
     with pytest.raises(Over):
         await housekeeping.auto_compact(service, retention, lambda: store.revision)
     assert done == expected
+
+
+@pytest.mark.parametrize(
+    ("is_large", "role", "attempts"),
+    [(True, Role.LEADER, 2), (False, Role.LEADER, 0), (True, Role.FOLLOWER, 0)],
+)
+async def test_the_leader_of_a_large_store_switches_to_columns(monkeypatch, is_large, role, attempts) -> None:
+    """The first attempt times out."""
+    enable = AsyncMock(side_effect=[TimedOut, True])
+    monkeypatch.setattr(housekeeping.capabilities, "enable", enable)
+    monkeypatch.setattr(housekeeping, "tick", AsyncMock(side_effect=[None, None, Over]))
+    machine = SimpleNamespace(store=SimpleNamespace(is_large=is_large), has=lambda _: enable.await_count == 2)
+    engine = SimpleNamespace(status=lambda: SimpleNamespace(role=role))
+    with suppress(Over):
+        await housekeeping.switch_to_columns(SimpleNamespace(machine=machine, engine=engine))
+    assert enable.await_count == attempts
 
 
 def test_certificates_are_renewed_under_the_same_ca(tmp_path, capsys) -> None:

@@ -11,10 +11,12 @@ import pytest
 from balsa_base.program import scratch
 from balsa_base.program.scratch import ScratchSpace
 from balsa_store.lease.table import LeaseTable
-from balsa_store.mvcc import cold, compression, repacking, slices, snapshot
+from balsa_store.mvcc import cold, columns, compression, repacking, slices, snapshot
 from balsa_store.mvcc.cold import ColdRecord
+from balsa_store.mvcc.loader import loading
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
-from balsa_store.mvcc.snapshot import MvccView, finished, loading
+from balsa_store.mvcc.slices import finished
+from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.mvcc.store import MvccStore
 from tests.store import scratch_files
 from tests.store.mvcc.cold_support import fill, release
@@ -91,7 +93,7 @@ def test_a_snapshot_is_loaded_into_files(space: ScratchSpace, monkeypatch, compa
         plain.compact(CompactionRequest(compacted))
         release(plain)
     monkeypatch.setattr(snapshot, "CHUNK_RECORDS", 25)
-    monkeypatch.setattr(cold, "_BLOCK_RECORDS", 10)
+    monkeypatch.setattr(columns, "MAX_RECORDS", 10)
     if room == "none":
         monkeypatch.setattr(scratch, "SPARE_BYTES", 2**62)
     elif room == "for some writes":
@@ -237,7 +239,8 @@ def test_a_large_block_is_not_read_for_two_small_values(space: ScratchSpace, mon
     store = MvccStore(LeaseTable(), space)
     for key, size in ((b"a", 100), (b"b", 100), (b"c", 50_000)):
         store.put(PutRequest(key, key * size))
-    cold.read_together(store.index.all_current([b"a", b"b"]))
+    monkeypatch.setattr(cold, "_READ_TOGETHER_FROM", 2)
+    cold.plain(store.index.all_current([b"a", b"b"]))
     assert read_sizes == [100, 100]
 
 

@@ -7,6 +7,7 @@ import pytest
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import compression
 from balsa_store.mvcc.compression import Compression
+from balsa_store.mvcc.loader import loading
 from balsa_store.mvcc.messages import (
     CompactionRequest,
     CompressedRecord,
@@ -14,7 +15,8 @@ from balsa_store.mvcc.messages import (
     RangeRequest,
     Record,
 )
-from balsa_store.mvcc.snapshot import MvccView, finished, loading
+from balsa_store.mvcc.slices import finished
+from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.mvcc.store import MvccStore
 from tests.store.mvcc.compression_support import ALL, history, value
 

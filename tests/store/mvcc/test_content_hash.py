@@ -5,8 +5,8 @@ import pytest
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import content_hash, slices
 from balsa_store.mvcc.errors import Compacted
+from balsa_store.mvcc.loader import rebuild
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, Record
-from balsa_store.mvcc.snapshot import rebuild
 from balsa_store.mvcc.store import MvccStore
 
 RECORD = {"key": b"k", "value": b"v", "create_revision": 2, "mod_revision": 4, "version": 2, "lease": 7}

@@ -2,14 +2,20 @@
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from balsa_store.lease.table import LeaseTable
+from balsa_store.mvcc.columns import Columns
+from balsa_store.mvcc.loader import loading
 from balsa_store.mvcc.messages import Record
-from balsa_store.mvcc.snapshot import Base, Chunk, Damaged, End, Header, Log, finished, loading
+from balsa_store.mvcc.slices import finished
+from balsa_store.mvcc.snapshot import Base, Chunk, Damaged, End, Header, Layout, Log, Mixed
 
 HEADER = Header(1, 5, 3, 0, 4)
 OLD = Record(b"k", b"v", 1, 2, 1)
 NEW = Record(b"k", b"v", 2, 4, 2)
+OTHER = Record(b"other", bytes(100), 1, 1, 1)
+COLUMNS = Columns.from_records([OTHER])
 
 CASES: dict[str, tuple[list[Chunk], str]] = {
     "a key twice in the base": ([HEADER, Base([OLD]), Base([OLD]), End(2, 0)], "holds a key twice"),
@@ -20,7 +26,7 @@ CASES: dict[str, tuple[list[Chunk], str]] = {
     ),
     "a change of the future": ([HEADER, Log([Record(b"k", b"", 6, 6, 1)]), End(1, 0)], "beyond its own"),
     "the deletion of nothing": ([HEADER, Log([Record(b"k", b"", 0, 4, 0)]), End(1, 0)], "never was"),
-    "a later format": ([Header(2, 5, 3, 0, 4), End(0, 0)], "has format 2"),
+    "a later format": ([Header(3, 5, 3, 0, 4), End(0, 0)], "has format 3"),
     "another hash": ([HEADER, Log([NEW]), End(1, 0)], "hash does not match"),
     "a change before the first revision": (
         [HEADER, Log([Record(b"k", b"", 0, 0, 1)]), End(1, 0)],
@@ -30,6 +36,25 @@ CASES: dict[str, tuple[list[Chunk], str]] = {
     "a lost chunk": ([HEADER, Base([OLD]), End(2, 0)], "not complete"),
     "a header in place of the end": ([HEADER, HEADER], "not complete"),
     "no end": ([HEADER, Log([NEW])], "ends too early"),
+    "a base behind the log": ([HEADER, Log([NEW]), Base([OTHER]), End(2, 0)], "behind its changes"),
+    "bounds out of order": ([HEADER, Layout(0, [b"b", b"a"]), End(0, 0)], "not in order"),
+    "a bound twice": ([HEADER, Layout(0, [b"a", b"a"]), End(0, 0)], "not in order"),
+    "too few hashes": ([HEADER, Mixed([NEW], [], b"\0", []), End(1, 0)], "a hash for each change"),
+    "another last hash": ([HEADER, Mixed([NEW], [], b"\0", [7]), End(1, 0)], "hash does not match"),
+    **{
+        f"the order {order}": ([HEADER, Mixed([OLD], [COLUMNS], order, None), End(2, 0)], "order of a chunk")
+        for order in (b"\0", b"\0\0", b"\1\1", b"\0\1\2")
+    },
+    **{
+        name: ([HEADER, Mixed([], [replace(COLUMNS, **fields)], b"\1", None), End(1, 0)], "do not fit")
+        for name, fields in {
+            "empty columns": {"keys": [], "versions": [], "rows": b""},
+            "too many versions": {"versions": [1, 1]},
+            "a deletion in columns": {"versions": [0]},
+            "too many rows": {"rows": COLUMNS.rows * 2},
+            "values that are cut off": {"values": COLUMNS.values[1:]},
+        }.items()
+    },
 }
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from balsa_base.program import scratch
 from balsa_store.lease.table import LeaseTable
-from balsa_store.mvcc import cold, compression, repacking, slices
+from balsa_store.mvcc import cold, columns, compression, repacking, slices
 from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdRecord, ColdValues
 from balsa_store.mvcc.compression import Compression
 from balsa_store.mvcc.index import KeyIndex
@@ -67,7 +67,7 @@ def test_the_values_of_a_snapshot_are_written_at_once_and_others_when_their_bloc
 
 
 def test_a_block_is_full_at_a_number_of_values_too(space, monkeypatch):
-    monkeypatch.setattr(cold, "_BLOCK_RECORDS", 2)
+    monkeypatch.setattr(columns, "MAX_RECORDS", 2)
     assert [*map(is_written, one_by_one(ColdValues(space), [record()] * 3))] == [True, True, False]
 
 

@@ -5,7 +5,7 @@ import gc
 import pytest
 
 from balsa_store.mvcc.index import KeyIndex
-from balsa_store.mvcc.log import RevisionLog
+from balsa_store.mvcc.log import RevisionLog, rolling_hashes
 from balsa_store.mvcc.messages import Record
 
 KEYS = 20_000
@@ -77,7 +77,7 @@ def test_changes_that_are_added_together_hash_as_they_do_one_by_one() -> None:
     for record in records:
         one_by_one.append(record)
     for part in ([], records[:2], [], records[2:]):
-        together.extend(part, part)
+        together.extend(part, rolling_hashes(part, together.last_hash))
     assert (together.last_hash, together.last_revision) == (one_by_one.last_hash, 7)
     assert (together.slice(2, 5), together.slice(3, 5)) == (records[2:], [])
 

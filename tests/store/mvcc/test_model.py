@@ -11,6 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import snapshot
 from balsa_store.mvcc.errors import Compacted, FutureRevision, RequestError
+from balsa_store.mvcc.loader import loading
 from balsa_store.mvcc.messages import (
     CompactionRequest,
     Compare,
@@ -21,6 +22,7 @@ from balsa_store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
+from balsa_store.mvcc.slices import finished
 from balsa_store.mvcc.store import MvccStore
 
 KEYS = [b"a", b"a/1", b"a/2", b"b", b"b\xff", b"c"]
@@ -176,13 +178,15 @@ class StoreAgainstModel(RuleBasedStateMachine):
     def take_view(self) -> None:
         model = Model()
         model.states, model.changes = list(self.model.states), list(self.model.changes)
-        self.views.append((snapshot.MvccView(self.store), model, self.store.compact_revision))
+        self.views.append(
+            (snapshot.MvccView(self.store, self.store.revision % 2 == 0), model, self.store.compact_revision)
+        )
 
     @precondition(lambda self: self.views)
     @rule()
     def load_view(self) -> None:
         view, model, compacted = self.views.pop(0)
-        loaded = snapshot.finished(snapshot.loading(view.chunks(), LeaseTable()))
+        loaded = finished(loading(view.chunks(), LeaseTable()))
         assert loaded.revision == model.revision
         assert loaded.compact_revision == compacted
         for revision in range(max(1, compacted), model.revision + 1):

@@ -9,6 +9,7 @@ import pytest
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import query, slices
 from balsa_store.mvcc.errors import RequestError
+from balsa_store.mvcc.loader import loading
 from balsa_store.mvcc.messages import (
     CompactionRequest,
     Compare,
@@ -19,7 +20,7 @@ from balsa_store.mvcc.messages import (
     TxnRequest,
 )
 from balsa_store.mvcc.slices import Steps, finished
-from balsa_store.mvcc.snapshot import MvccView, loading
+from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.mvcc.store import MvccStore
 from balsa_store.mvcc.txn import Plan, check_txn, planning
 from tests.store.mvcc.slices_support import ALL, each_slice, key

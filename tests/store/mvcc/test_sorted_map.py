@@ -14,7 +14,7 @@ def key(number):
 
 
 def filled(count):
-    found = SortedMap(LEAF_KEYS)
+    found = SortedMap(leaf_keys=LEAF_KEYS)
     for number in range(count):
         found.add(key(number), number)
     return found
@@ -24,9 +24,11 @@ def leaf_sizes(found):
     return [len(key) for key in found._keys]
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_it_answers_as_a_sorted_dict_does(seed):
-    found = SortedMap(LEAF_KEYS)
+@pytest.mark.parametrize("bounds", [[], [key(number) for number in range(0, 150, 3)]], ids=["new", "loaded"])
+@pytest.mark.parametrize(("seed", "leaf_keys"), [(0, LEAF_KEYS), (1, LEAF_KEYS), (2, LEAF_KEYS), (3, 20)])
+def test_it_answers_as_a_sorted_dict_does(seed, leaf_keys, bounds):
+    found = SortedMap(bounds, leaf_keys)
+    sorting = found.sorting()
     model = {}
     draw = random.Random(seed)
     for step in range(1500):
@@ -41,25 +43,41 @@ def test_it_answers_as_a_sorted_dict_does(seed):
             added = sorted(
                 {key(number) for number in range(first, first + 30, draw.choice([1, 7]))} - set(model)
             )
-            found.add_sorted(added, [step] * len(added))
-            model |= dict.fromkeys(added, step)
+            if step % 2:
+                draw.shuffle(added)
+            found.add_all(added, [(step, name) for name in added])
+            model |= {name: (step, name) for name in added}
         else:
             (found.replace if chosen in model else found.add)(chosen, step)
             model[chosen] = step
 
+        if step % 50 == 0:
+            next(sorting, None)
+        if draw.random() < 0.5:
+            continue  # A read would sort the new keys.
         first = key(draw.randrange(150))
         end = draw.choice([None, key(draw.randrange(150))])
         limit = draw.randrange(1, 40)
         inside = sorted(
             model_key for model_key in model if first <= model_key and (end is None or model_key < end)
         )
-        assert list(found.keys(first, end)) == inside
         assert found.count(first, end) == len(inside)
         assert found.first_keys(first, end, limit) == inside[:limit]
+        assert list(found.keys(first, end)) == inside
         assert found.first_values(first, end, limit) == [model[model_key] for model_key in inside[:limit]]
         assert len(found) == len(model)
-        assert max(leaf_sizes(found)) < 2 * LEAF_KEYS
-        assert len(leaf_sizes(found)) == 1 or min(leaf_sizes(found)) >= LEAF_KEYS / 2
+        assert max(leaf_sizes(found)) < 2 * leaf_keys
+        assert bounds or len(leaf_sizes(found)) == 1 or min(leaf_sizes(found)) >= leaf_keys / 2
+
+
+def test_keys_that_are_added_with_their_bounds_are_sorted_only_later():
+    original = filled(40)
+    found = SortedMap(original.bounds(), LEAF_KEYS)
+    found.add_all([key(number) for number in reversed(range(40))], range(39, -1, -1))
+    assert found._keys == [keys[::-1] for keys in original._keys]
+    assert len(list(found.sorting())) == len(original._keys)
+    assert found._keys == original._keys
+    assert found._values == [list(map(int, keys)) for keys in original._keys]
 
 
 def test_a_leaf_is_joined_with_its_neighbour_once_it_is_below_half_its_size():

@@ -5,9 +5,11 @@ import pytest
 
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import snapshot
+from balsa_store.mvcc.loader import loading, rebuild
 from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
 from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES
-from balsa_store.mvcc.snapshot import MvccView, finished, loading, rebuild
+from balsa_store.mvcc.slices import finished
+from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.mvcc.store import MvccStore
 
 ALL = RangeRequest(b"\0", b"\0")

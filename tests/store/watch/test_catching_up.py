@@ -4,8 +4,10 @@ import pytest
 
 from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import slices
+from balsa_store.mvcc.loader import loading
 from balsa_store.mvcc.messages import DeleteRangeRequest, PutRequest
-from balsa_store.mvcc.snapshot import MvccView, finished, loading
+from balsa_store.mvcc.slices import finished
+from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.watch import hub as hub_module
 from balsa_store.watch import stream as stream_module
 from balsa_store.watch.ranges import RangeIndex

@@ -23,9 +23,9 @@ from balsa_store.backup import etcd_restore
 from balsa_store.cli import snapshot_download
 from balsa_store.client import KeyValue, PermissionDenied, StoreClient, pages
 from balsa_store.lease.table import Lease, LeaseTable
+from balsa_store.mvcc.loader import rebuild
 from balsa_store.mvcc.messages import Record
 from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES
-from balsa_store.mvcc.snapshot import rebuild
 from balsa_store.state.machine import StoreMachine
 
 TIMEOUT_S = 60.0  # for one request
