@@ -54,11 +54,14 @@ async def test_snapshots_pass_between_both_releases_and_then_change_to_columns(t
         while leader.log.read_text().count("took a snapshot") < snapshots + 2:
             await client.put(b"filler", b"")
         before = installs(member)
+        await start(member, source)
+        assert installs(member) > before
+
+    async def start(member, source):
         member.source = source
         await member.start()
         async with cluster.client(member.url) as alone:
             await wait_ready(alone, member.process)
-        assert installs(member) > before
         assert len({await client.hash_kv(url) for url in cluster.urls}) == 1
 
     try:
@@ -82,7 +85,7 @@ async def test_snapshots_pass_between_both_releases_and_then_change_to_columns(t
             second.source = old
             await second.start()
             assert await asyncio.wait_for(second.process.wait(), stretched(60)) != 0
-            await restart(second, None, leader=first)
+            await start(second, None)
         for member in cluster.members:
             await member.terminate()
     finally:
