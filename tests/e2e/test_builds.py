@@ -9,7 +9,9 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -193,3 +195,28 @@ def test_the_guides_application_follows_its_edits(user, tmp_path):
         r"^\$ balsa up --watch\n(.*?)^```", (ROOT / "docs/guides/building.md").read_text(), re.M | re.S
     )
     assert missing(shown[1], log.read_text()) == []
+
+
+@pytest.mark.timeout(400)
+def test_the_guides_chart_is_deployed_changed_and_rolled_back(user, tmp_path):
+    if not (shutil.which("helm") and shutil.which("kubectl")):
+        pytest.skip("helm or kubectl is not installed")
+    guide = (ROOT / "docs/guides/building.md").read_text()
+    section = guide.partition("## Deploy a chart")[2].partition("\n##")[0]
+    script = "".join(re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)).replace("8080", str(free_port()))
+    user.load("python:3.15-slim", images.python_layer())
+    variables = {"HOME": str(tmp_path), "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    try:
+        typed = subprocess.run(
+            ["bash", "-ec", script],
+            cwd=ROOT,
+            env=user.environment | variables,
+            capture_output=True,
+            text=True,
+        )
+    finally:
+        user.balsa("down", "--now", "--delete")
+    assert typed.returncode == 0, typed.stdout + typed.stderr
+    greetings = re.findall(r"\w+ from a pod", typed.stdout)
+    assert greetings == re.findall(r"# (\w+ from a pod)", script)
+    assert len(greetings) == 3
