@@ -193,7 +193,7 @@ class KeyIndex:
             entry.records.append(deletion)
         if keys:
             assert self._live.first_keys(keys[0], None, len(keys)) == keys, "the keys are not consecutive"
-            self._live.remove(keys[0], len(keys))
+            self._live.remove_run(keys[0], len(keys))
         self._dead.add_sorted(keys)
 
     def insert_new_keys(self, records: Iterable[KeptRecord]) -> list[KeptRecord]:
@@ -255,7 +255,7 @@ class KeyIndex:
 
     def drop_some(self, count: int) -> bool:
         """Free up to `count` keys of an index that is no longer in use, and return whether any remain."""
-        self._live.remove(b"", min(count, len(self._live)))
+        self._live.remove_run(b"", min(count, len(self._live)))
         for shard in self._shards:
             while shard and count > 0:
                 shard.popitem()

@@ -4,7 +4,9 @@ The entries are divided into leaves, as in the lowest level of a B+ tree. `sorte
 `SortedDict` needs a hash lookup for each value of a range, and its lists cannot replace a value in place.
 
 A new entry is appended to its leaf, which is sorted only when its order is needed. In a large map, nearly every
-comparison with a key of the leaf is a cache miss, so it is much faster to sort many new entries at once.
+comparison with a key of the leaf is a cache miss, so it is much faster to sort many new entries at once. A change
+of one key searches the new entries instead of sorting them, because a compaction changes keys of a thousand leaves
+in one step.
 
 A range is given by its first key and its `end`, which is exclusive. An `end` of None means no upper bound.
 """
@@ -84,25 +86,24 @@ class SortedMap[V]:
 
     def replace(self, key: bytes, value: V) -> None:
         """Replace the value of a key that the map has."""
-        leaf = bisect_left(self._bounds, key)
-        self._values[leaf][bisect_left(self._sorted(leaf), key)] = value
+        leaf, position = self._find(key)
+        self._values[leaf][position] = value
 
-    def remove(self, key: bytes, count: int = 1) -> None:
+    def remove(self, key: bytes) -> None:
+        """Remove a key that the map has."""
+        leaf, position = self._find(key)
+        self._delete(leaf, position, position + 1)
+
+    def remove_run(self, key: bytes, count: int) -> None:
         """Remove `count` consecutive keys, starting with `key`. The map must have that many."""
-        self._size -= count
         while count:
             leaf, start = self._position(key)
-            keys = self._keys[leaf]
-            while start == len(keys):
+            while start == len(self._sorted(leaf)):
                 leaf += 1
                 start = 0
-                keys = self._sorted(leaf)
-            stop = min(start + count, len(keys))
-            del keys[start:stop], self._values[leaf][start:stop]
-            self._sorted_counts[leaf] = len(keys)
+            stop = min(start + count, len(self._keys[leaf]))
+            self._delete(leaf, start, stop)
             count -= stop - start
-            if 2 * len(keys) < self._leaf_keys and self._bounds:
-                self._join(max(leaf - 1, 0))
 
     def sorting(self) -> Iterator[None]:
         """Sort a leaf at each `next`, so that no request has to sort many. The map may change in between."""
@@ -111,6 +112,23 @@ class SortedMap[V]:
             self._sorted(leaf)
             leaf += 1
             yield
+
+    def _find(self, key: bytes) -> tuple[int, int]:
+        """Return the leaf of a key that the map has, and its position there."""
+        leaf = bisect_left(self._bounds, key)
+        keys = self._keys[leaf]
+        sorted_count = self._sorted_counts[leaf]
+        position = bisect_left(keys, key, 0, sorted_count)
+        return leaf, position if keys[position] == key else keys.index(key, sorted_count)
+
+    def _delete(self, leaf: int, start: int, stop: int) -> None:
+        """Delete entries of a leaf that are all sorted, or all new."""
+        del self._keys[leaf][start:stop], self._values[leaf][start:stop]
+        self._size -= stop - start
+        if start < self._sorted_counts[leaf]:
+            self._sorted_counts[leaf] -= stop - start
+        if 2 * len(self._keys[leaf]) < self._leaf_keys and self._bounds:
+            self._join(max(leaf - 1, 0))
 
     def _sorted(self, leaf: int) -> list[bytes]:
         """Sort a leaf if it has new entries, and return its keys."""
@@ -163,10 +181,11 @@ class SortedMap[V]:
 
     def _join(self, leaf: int) -> None:
         """Join a leaf with the next one, and split the result again if it is too long."""
-        self._sorted(leaf)
+        following_count = self._sorted_counts.pop(leaf + 1)
+        if self._sorted_counts[leaf] == len(self._keys[leaf]):
+            self._sorted_counts[leaf] += following_count
         self._keys[leaf] += self._keys.pop(leaf + 1)
         self._values[leaf] += self._values.pop(leaf + 1)
-        self._sorted_counts[leaf] += self._sorted_counts.pop(leaf + 1)
         del self._bounds[leaf]
         self._split_if_long(leaf)
 

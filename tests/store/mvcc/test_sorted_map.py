@@ -36,7 +36,7 @@ def test_it_answers_as_a_sorted_dict_does(seed, leaf_keys, bounds):
         following = sorted(model_key for model_key in model if model_key >= chosen)
         if draw.random() < 0.1:
             removed = following[: draw.choice([0, 1, 1, 3, 20])]
-            found.remove(chosen, len(removed))
+            found.remove_run(chosen, len(removed))
             model = {model_key: value for model_key, value in model.items() if model_key not in removed}
         elif draw.random() < 0.1:
             first = draw.randrange(150)
@@ -47,6 +47,9 @@ def test_it_answers_as_a_sorted_dict_does(seed, leaf_keys, bounds):
                 draw.shuffle(added)
             found.add_all(added, [(step, name) for name in added])
             model |= {name: (step, name) for name in added}
+        elif chosen in model and draw.random() < 0.3:
+            found.remove(chosen)
+            del model[chosen]
         else:
             (found.replace if chosen in model else found.add)(chosen, step)
             model[chosen] = step
@@ -80,19 +83,29 @@ def test_keys_that_are_added_with_their_bounds_are_sorted_only_later():
     assert found._values == [list(map(int, keys)) for keys in original._keys]
 
 
+def test_a_change_of_one_key_sorts_no_leaf():
+    """A compaction or the end of a lease changes keys of many leaves in one step."""
+    found = SortedMap(leaf_keys=LEAF_KEYS)
+    found.add_all([b"d", b"c", b"b", b"a"], [4, 3, 2, 1])
+    found.replace(b"b", 20)
+    found.remove(b"c")
+    assert found._keys == [[b"d", b"b", b"a"]]
+    assert found.first_values(b"", None, 5) == [1, 20, 4]
+
+
 def test_a_leaf_is_joined_with_its_neighbour_once_it_is_below_half_its_size():
     found = filled(11)
-    found.remove(key(0), 2)
+    found.remove_run(key(0), 2)
     assert leaf_sizes(found) == [2, 7]
     found.remove(key(2))
     assert leaf_sizes(found) == [4, 4]
-    found.remove(key(3), 3)
+    found.remove_run(key(3), 3)
     assert leaf_sizes(found) == [5]
 
 
 def test_an_emptied_map_takes_new_keys():
     found = filled(30)
-    found.remove(b"", 30)
+    found.remove_run(b"", 30)
     found.add(b"a", 1)
     assert found.first_values(b"", None, 5) == [1]
 
