@@ -163,5 +163,5 @@ def test_a_follower_that_gets_an_older_snapshot_needs_no_second_one(is_disk_low:
     compaction.is_disk_low = is_disk_low
     newer = write_and_take_a_snapshot()
     assert leader.storage.log.base_index == (newer if is_disk_low else older)
+    assert write_and_take_a_snapshot() == leader.storage.log.base_index, "a slow follower holds the log"
     reader.close()
-    assert write_and_take_a_snapshot() == leader.storage.log.base_index

@@ -51,6 +51,7 @@ _log = logs.get("store.raft")
 class Compaction:
     def __init__(self, config: RaftConfig, storage: Storage) -> None:
         self.snapshot_index = storage.snapshot_index
+        self._previous_index = 0  # of the snapshot before the newest one
         self._config = config
         self._log = storage.log
         self._snapshots = storage.snapshots
@@ -194,6 +195,7 @@ class Compaction:
         self._is_newest(meta)
 
     def _is_newest(self, meta: SnapshotMeta) -> None:
+        self._previous_index = self.snapshot_index
         self.snapshot_index = meta.index
         self._wanted = self._is_damaged = self._makes_room = False
         self._newest = self._snapshots.path(meta.index, meta.term)
@@ -206,8 +208,10 @@ class Compaction:
             yield
         base = yield from self._catch_up_base()
         if not self.is_disk_low:
-            # A follower that is getting an older snapshot needs the entries after it, or else a second snapshot.
-            base = min([base, *self._snapshots.indexes_being_read()])
+            # A follower that gets the previous snapshot needs the entries after it, or else a second snapshot.
+            # For an even older snapshot, the log would have no bound.
+            being_read = self._snapshots.indexes_being_read()
+            base = min([base, *(index for index in being_read if index >= self._previous_index)])
         while self._log.base_index < base:
             self._log.compact(min(self._log.base_index + FREED_AT_ONCE, base))
             yield
