@@ -59,6 +59,9 @@ def main() -> int:
         return 0
     if not (args.only or args.resume):
         shutil.rmtree(REPORTS, ignore_errors=True)
+    if not chosen:
+        print("every job has passed on this commit")
+        return 0
     return _run(chosen, cores, passed)
 
 
@@ -77,13 +80,21 @@ def _run(chosen: Sequence[Job], cores: int, passed: Path | None = None) -> int:
     results = []
     for result in lanes.run(chosen, cores):
         results.append(result)
-        if passed and not result.status:
+        if result.status:
+            _forget_passes(result.job)
+        elif passed:
             with passed.open("a") as file:
                 print(result.job.name, file=file)
         print(report.line(result), flush=True)
     report.write_durations(results)
     print(report.ending(results, time.monotonic() - began_s))
     return int(any(result.status for result in results))
+
+
+def _forget_passes(job: Job) -> None:
+    """Make the next `--resume` repeat a job that has passed once, and has now failed."""
+    for record in REPORTS.glob("passed-*.txt"):
+        record.write_text("".join(f"{name}\n" for name in record.read_text().split() if name != job.name))
 
 
 def _changed_since(commit: str) -> list[str]:

@@ -21,6 +21,11 @@ def test_only_jobs_that_passed_on_the_same_clean_commit_are_left_out(tmp_path, m
         return sorted((tmp_path / "ran").read_text().split())
 
     assert [ran(), ran()] == [["false", "true"], ["false"]]
+    with monkeypatch.context() as patch:
+        patch.setattr("sys.argv", ["gate", "gate", "--only=true"])
+        patch.setattr(gate.jobs, "gate", lambda _: [Job("true", ["false"])])
+        assert gate.main() == 1
+    assert ran() == ["false", "true"]
     git["rev-parse"] = ["two"]
     assert ran() == ["false", "true"]
     git["status"] = ["M a.py"]
