@@ -10,6 +10,7 @@ from balsa_launcher.health import monitor
 from balsa_launcher.health.monitor import CannotProbe, Monitor, Probe
 from balsa_launcher.outages import Availability, Span
 from tests.support import virtual_time
+from tests.support.waiting import eventually
 
 
 @pytest.mark.parametrize(
@@ -112,6 +113,16 @@ def test_the_longest_outages_are_kept(monkeypatch):
             raise ConnectionRefusedError
 
     assert [round(outage.from_s) for outage in watch(request, 8, unexplained_s=0.3).outages] == [1, 6]
+
+
+async def test_the_silence_after_a_crashed_probe_is_no_outage():
+    now_s = 0.0
+    with pytest.raises(ClusterError, match="has crashed"):  # noqa: PT012
+        async with Monitor(Probe(outages.STORE, lambda: 1 / 0), lambda: now_s) as watching:
+            await eventually(lambda: watching.seen.refusal)
+            now_s = 10.0
+            lasting = watching.outages()
+    assert lasting == []
 
 
 def test_a_refused_probe_is_no_outage_and_a_crashed_one_is_an_error():

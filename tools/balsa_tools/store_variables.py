@@ -21,8 +21,8 @@ ADDED = "BALSA_ADDED_VARIABLES"  # Its value is a JSON object of the added varia
 DEFAULTS = "BALSA_DEFAULT_VARIABLES"  # Its value is a JSON object of the variables that are not exported.
 # Among the defaults, this key lists the variables that the user had exported for another store.
 _FOREIGN = "foreign"
-# Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
 DEFAULT_ENDPOINT = "https://127.0.0.1:2379"
+# Without any endpoints, clients try 127.0.0.1:2379, where a live store may listen. Nothing can listen here.
 NOWHERE = "unix:///dev/null/no-store-is-selected"
 _LOCATIONS = (ENDPOINTS, DISCOVERY)
 CERT = "ETCDCTL_CERT"

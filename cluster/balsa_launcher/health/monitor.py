@@ -84,7 +84,13 @@ class Monitor:
 
     async def __aenter__(self) -> Monitor:
         self._task = asyncio.create_task(self._run())
+        self._task.add_done_callback(self._note_crash)
         return self
+
+    def _note_crash(self, task: asyncio.Task[None]) -> None:
+        """Stop counting an outage, since the silence after a crash says nothing about the service."""
+        if not task.cancelled() and task.exception():
+            self.seen.refusal = "the probe has crashed"
 
     async def __aexit__(self, *_: object) -> None:
         if outage := self.lasting():
