@@ -79,6 +79,7 @@ async def test_snapshots_pass_between_both_releases_and_then_change_to_columns(t
             await restart(third, old, leader=first)
             await restart(third, None, leader=first)
             await eventually(lambda: "snapshots in columns" in first.log.read_text())
+            await eventually(lambda: "took a snapshot" in first.log.read_text().partition("in columns")[2])
             await restart(second, None, leader=first)
 
             await second.terminate()

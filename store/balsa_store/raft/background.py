@@ -22,7 +22,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from balsa_base.program import logs
 from balsa_base.program.tasks import shielded
-from balsa_store.data_version import COMPRESSED_SNAPSHOTS
+from balsa_store.data_version import COLUMN_SNAPSHOTS, COMPRESSED_SNAPSHOTS
 from balsa_store.raft.core.replica import Replica
 from balsa_store.raft.errors import Corrupted
 from balsa_store.raft.interface import StateMachine, Stopped
@@ -84,7 +84,7 @@ class Background:
         self._scrubbed_at = time.monotonic()
         self._scrub_steps = scrub_steps
         self._counts = machine.count_changes if isinstance(machine, _CountingMachine) else lambda: (0, 0)
-        self._changes_at_snapshot, _ = self._counts()
+        self._note_snapshot()
         self._counted_at = time.monotonic()
 
     def look(self) -> None:
@@ -125,7 +125,19 @@ class Background:
     def _count_changes(self) -> None:
         self._counted_at = time.monotonic()
         changes, records = self._counts()
-        self._replica.compaction.note_changes(changes - self._changes_at_snapshot, records)
+        # A snapshot in rows is worth replacing by one in columns, as if all of its records had changed.
+        is_outdated = self._writes_columns and not self._had_columns
+        unsaved = records if is_outdated else changes - self._changes_at_snapshot
+        self._replica.compaction.note_changes(unsaved, records)
+
+    @property
+    def _writes_columns(self) -> bool:
+        return COLUMN_SNAPSHOTS.is_in(self._replica.greeter.version())
+
+    def _note_snapshot(self) -> None:
+        """Note that the newest snapshot has the state as it is now."""
+        self._changes_at_snapshot, _ = self._counts()
+        self._had_columns = self._writes_columns
 
     def _start_job(self, job: Coroutine[Any, Any, None]) -> None:
         self._job = asyncio.get_running_loop().create_task(self._run_reporting_failure(job))
@@ -143,7 +155,7 @@ class Background:
 
     async def _take_snapshot(self) -> None:
         meta = self._replica.snapshot_meta()
-        self._changes_at_snapshot, _ = self._counts()
+        self._note_snapshot()
         try:
             await self._write(meta)
         except OSError as error:
@@ -212,7 +224,7 @@ class Background:
         for _ in self._replica.installer.load():
             await asyncio.sleep(0)
         await self._turns.between(self._replica.install_received)
-        self._changes_at_snapshot, _ = self._counts()
+        self._note_snapshot()
         await self._clean_up()
 
     async def _clean_up(self) -> None:

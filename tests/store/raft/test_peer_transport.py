@@ -43,19 +43,6 @@ async def test_one_connection_carries_both_directions_and_stays(pair) -> None:
     assert [round(sample.value, 3) for sample in family.samples[-2:]] == [2, 0]  # their count and sum
 
 
-async def test_the_version_that_a_peer_has_reported_counts_until_it_is_removed(pair) -> None:
-    transport = pair.low.transport
-    await pair.start()
-    await asyncio.sleep(1)
-    await pair.high.transport.stop()
-    await asyncio.sleep(1)
-    assert pair.low.heard == ["+2000", "-2000"]
-    assert transport.common_version() == LATEST_VERSION
-    transport.set_members({1000: pair.members[1000]})
-    transport.set_members(pair.members)
-    assert transport.common_version() == PROTOCOL_VERSION
-
-
 async def test_the_smaller_id_dials_each_of_the_urls_in_turn(pair) -> None:
     urls = ("https://127.0.0.1:1", "https://127.0.0.1:2", *pair.members[2000].peer_urls)
     pair.low.transport.set_members(pair.members | {2000: replace(pair.members[2000], peer_urls=urls)})

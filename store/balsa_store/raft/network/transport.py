@@ -236,7 +236,6 @@ class PeerTransport:
         self._outbox_bytes = outbox_bytes
         self._members: Mapping[int, Member] = {}
         self._links: dict[int, _Link] = {}
-        self._last_versions: dict[int, int] = {}  # what each peer read when its connection ended
         self._strangers: set[_Link] = set()
         self._dialers: dict[int, asyncio.Task[None]] = {}
         self._servers: list[asyncio.Server] = []
@@ -292,9 +291,6 @@ class PeerTransport:
         self._members = members
         others = (peer for peer in members if peer != self._member_id)
         self.stats = {peer: self.stats.get(peer) or PeerStats() for peer in others}
-        self._last_versions = {
-            peer: version for peer, version in self._last_versions.items() if peer in members
-        }
         if self._receiver is None:
             return
         for peer in [peer for peer in self._dialers if self._must_redial(peer, before)]:
@@ -330,13 +326,11 @@ class PeerTransport:
         return True
 
     def common_version(self) -> int:
-        """Return the latest version of the peer protocol that every member, learners included, has last reported.
-        One that has not connected since this member's start counts as reading `PROTOCOL_VERSION`.
+        """Return the latest version of the peer protocol that every member, learners included, can read. One that
+        is not connected counts as reading `PROTOCOL_VERSION`.
         """
-        versions = self._last_versions | {peer: link.version for peer, link in self._links.items()}
-        return common(
-            versions.get(peer, PROTOCOL_VERSION) for peer in self._members if peer != self._member_id
-        )
+        links = (self._links.get(peer) for peer in self._members if peer != self._member_id)
+        return common(link.version if link else PROTOCOL_VERSION for link in links)
 
     @property
     def is_outnumbered(self) -> bool:
@@ -534,7 +528,7 @@ class PeerTransport:
     def _on_link_lost(self, link: _Link) -> None:
         self._strangers.discard(link)
         if link.peer is not None and self._links.get(link.peer.id) is link:
-            self._last_versions[link.peer.id] = self._links.pop(link.peer.id).version
+            del self._links[link.peer.id]
             self._notify_disconnected(link.peer.id)
 
     def _notify_disconnected(self, peer: int) -> None:
