@@ -1,6 +1,6 @@
 """A write that is applied twice is a bug. A retry that changes nothing more is not."""
 
-from itertools import count
+from itertools import count, islice
 
 import pytest
 
@@ -79,6 +79,16 @@ def test_a_slow_timer_is_observed_for_longer(idle_writes, is_unmeasured):
         lambda: script.increment("/n"), idle=lambda: [script.increment("/n") for _ in range(idle_writes)]
     )
     assert habits.has_unmeasured_timer() == is_unmeasured
+
+
+@pytest.mark.parametrize(
+    ("locks", "lease", "has_ended"), [(1, 7, True), (1, 0, False), (0, 7, False), (99, 7, False)]
+)
+def test_locks_that_are_taken_only_in_the_first_run_are_no_habit(locks, lease, has_ended):
+    script = Script()
+    numbers = iter(range(locks))
+    habits = script.habits(lambda: [script.put(f"/locks/{n}", "", lease=lease) for n in islice(numbers, 1)])
+    assert habits.has_ended_handovers() == has_ended
 
 
 @pytest.mark.parametrize("again", ["the same", "a later time"])

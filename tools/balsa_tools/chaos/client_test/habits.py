@@ -134,6 +134,13 @@ class Habits:
             for family, writes in self.families.items()
         )
 
+    def has_ended_handovers(self) -> bool:
+        """Tell whether some leased keys were written only before the last run. Instances that have just started do
+        that while they divide their locks, but it is no habit."""
+        early = {generic(write.key) for run in self._runs[:-1] for write in run if write.lease}
+        late = {generic(write.key) for write in (*self._runs[-1], *self._idle) if write.lease}
+        return bool(early - late)
+
     def repeats_values(self, family: bytes) -> bool:
         """Tell whether one run writes the same value to a family twice."""
         for run in (*self._runs, self._idle):

@@ -192,7 +192,8 @@ class Observation:
             holding.renewed_s and directory(holding.change.key) not in leased for holding in self._holdings()
         )
         expected = Normal.observed(views, self._holdings(), stage.history, revision, idle)
-        return habits, expected, not has_new_watch and not has_new_role
+        is_settling = len(stage.instances) > 1 and habits.has_ended_handovers()
+        return habits, expected, not (has_new_watch or has_new_role or is_settling)
 
     def _needs_more_time(self, habits: Habits, revision: int) -> bool:
         """Tell whether a timer has not shown its rhythm yet, or a lease whether the program renews it."""

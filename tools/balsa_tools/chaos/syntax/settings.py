@@ -41,7 +41,7 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
     "order": ("random|listed", "random", "order of the faults; a workload uses listed"),
     "at-once": ("N", "1", "how many faults a round may have"),
     "rest": ("DURATION", "3s", "time without faults after each round; for a workload, 1s"),
-    "tolerate": ("DURATION", "5s", "how long a check may fail in one round"),
+    "tolerate": ("DURATION", "5s", "how long a check may fail in one round; with --app, the default is 10s"),
     "recover": ("DURATION", "60s", "time allowed for recovery after each round"),
     "store-clients": ("N", "4", "clients whose history is checked for linearizability; for a workload, 0"),
     "store-compaction": (
