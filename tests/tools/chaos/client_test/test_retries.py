@@ -82,9 +82,10 @@ def test_a_slow_timer_is_observed_for_longer(idle_writes, is_unmeasured):
 
 
 @pytest.mark.parametrize(
-    ("locks", "lease", "has_ended"), [(1, 7, True), (1, 0, False), (0, 7, False), (99, 7, False)]
+    ("locks", "lease", "has_ended"), [(2, 7, True), (2, 0, False), (1, 7, False), (9, 7, False)]
 )
 def test_locks_that_are_taken_only_in_the_first_run_are_no_habit(locks, lease, has_ended):
+    """The first lock is taken before the observation."""
     script = Script()
     numbers = iter(range(locks))
     habits = script.habits(lambda: [script.put(f"/locks/{n}", "", lease=lease) for n in islice(numbers, 1)])
