@@ -11,7 +11,7 @@ import orjson
 from bench import needs, report
 from bench.drivers import DRIVERS
 
-_PRINT_THEIR_OWN = ("quick", "loads", "durability", "performance-page")
+_PRINT_THEIR_OWN = ("quick", "loads", "durability", "performance-page", "waits")
 
 
 def main() -> int:

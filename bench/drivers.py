@@ -32,6 +32,10 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.cluster.commands",
         "`balsa --help`, `env` and `status`, in turns with `kubectl --help`",
     ),
+    "waits": (
+        "bench.cluster.waits.run:run",
+        "the commands, the dashboard's views and the pytest fixtures, on a small cluster and a ten times larger one",
+    ),
     "first-pod": ("bench.cluster.pods:run_first", "the start of a new node's first pod, and of later ones"),
     "idle": ("bench.cluster.start:run_idle", "CPU time and memory of a cluster that idles for five minutes"),
     "envtest": (

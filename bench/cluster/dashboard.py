@@ -26,6 +26,7 @@ from bench.sizes import scaled
 from bench.turns import Figures
 from bench.versions import Code
 
+LINK = r"http://\S+#login=\S+"
 _VIEWS = 5
 _TIMEOUT_S = 120.0
 _FLAGS = (
@@ -74,8 +75,8 @@ def _of_version(code: Code) -> Figures:
         dashboard = [*code.program("balsa_cluster"), "dashboard", "--no-open", "--http"]
         browser = [_chromium(), *_FLAGS, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
         with (
-            _announced(dashboard, r"http://\S+#login=\S+", BALSA_HOME=str(cluster.home.root)) as link,
-            _announced(
+            announced(dashboard, LINK, BALSA_HOME=str(cluster.home.root)) as link,
+            announced(
                 [*browser, f"--user-data-dir={profile}"], r"(?<=ws://)[\d.:]+", TMPDIR=profile
             ) as address,
         ):
@@ -83,7 +84,7 @@ def _of_version(code: Code) -> Figures:
 
 
 @contextmanager
-def _announced(command: list[str], pattern: str, **variables: str) -> Iterator[str]:
+def announced(command: list[str], pattern: str, **variables: str) -> Iterator[str]:
     """Run a server, and yield the address that it prints."""
     with subprocess.Popen(
         command, env=os.environ | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
