@@ -10,6 +10,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -89,10 +90,7 @@ class OwnData:
         # Keys are read first, so that the lease of each key is either found afterwards or has ended.
         self._keys = await self._read_keys(client)
         self._leases = {}
-        for id in await client.leases():
-            left = await client.lease_time_to_live(id, keys=True)
-            if not self._has_reserved(left.keys):
-                self._leases[id] = _Lease(left.granted_ttl_s, time.monotonic() + left.ttl_s)
+        await own_data.for_each_lease(await client.leases(), partial(self._record_lease, client))
         revision = await client.auth.revision()
         is_enabled = await client.auth.is_enabled()
         if (revision, is_enabled) != (self._accounts.revision, self._accounts.is_enabled):
@@ -106,12 +104,19 @@ class OwnData:
         living = set(await client.leases())
         await self._delete_new_keys(client, present := await self._read_keys(client))
         await self._put_changed_keys(client, present, living)
-        for id in living - self._leases.keys():
-            if not self._has_reserved((await client.lease_time_to_live(id, keys=True)).keys):
-                with suppress(library.LeaseNotFound):
-                    await client.lease_revoke(id)
+        await own_data.for_each_lease(living - self._leases.keys(), partial(self._revoke_new_lease, client))
 
     # -- keys and leases --
+
+    async def _record_lease(self, client: library.StoreClient, id: int) -> None:
+        left = await client.lease_time_to_live(id, keys=True)
+        if not self._has_reserved(left.keys):
+            self._leases[id] = _Lease(left.granted_ttl_s, time.monotonic() + left.ttl_s)
+
+    async def _revoke_new_lease(self, client: library.StoreClient, id: int) -> None:
+        if not self._has_reserved((await client.lease_time_to_live(id, keys=True)).keys):
+            with suppress(library.LeaseNotFound):
+                await client.lease_revoke(id)
 
     def _has_reserved(self, keys: list[bytes]) -> bool:
         return any(own_keys.contains(self._reserved, key) for key in keys)

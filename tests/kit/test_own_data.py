@@ -116,6 +116,30 @@ async def test_new_leases_are_revoked_and_revoked_ones_return_unless_they_have_e
     assert (await client.lease_time_to_live(revoked)).granted_ttl_s == 3 * TTL_S
 
 
+@pytest.mark.parametrize(("leases", "at_once"), [(3, 1), (40, 3)])
+async def test_many_leases_are_read_several_at_a_time(client, cluster, monkeypatch, leases, at_once):
+    for lease in range(1, leases + 1):
+        await client.lease_grant(TTL_S, lease)
+    time_to_live = StoreClient.lease_time_to_live
+    pending = set()
+    counts = []
+
+    async def counted(self, id, keys):
+        pending.add(id)
+        counts.append(len(pending))
+        answer = await time_to_live(self, id, keys)
+        pending.remove(id)
+        return answer
+
+    monkeypatch.setattr(StoreClient, "lease_time_to_live", counted)
+    data = await recorded(cluster)
+    assert len(counts) == leases
+    assert max(counts) == at_once
+    await client.lease_revoke(leases)
+    await to_thread(data.restore)
+    assert len(await client.leases()) == leases
+
+
 async def test_roles_and_their_grants_are_restored(client, cluster):
     auth = client.auth
     await auth.add_user("app", None)

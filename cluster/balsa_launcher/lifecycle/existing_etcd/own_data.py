@@ -5,7 +5,8 @@ it into an existing etcd.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Mapping, Set
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any
@@ -29,7 +30,8 @@ from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES
 from balsa_store.state.machine import StoreMachine
 
 TIMEOUT_S = 60.0  # for one request
-_PARALLEL_LEASES = 32
+_PARALLEL_LEASES = 16
+_LEASES_PER_CONNECTION = 16  # For fewer leases, another TLS handshake costs more than it saves.
 # A lease up to this long starts again with its full TTL, as after a restore, so that its holder can reconnect.
 _SHORT_LEASE_S = 300
 _QUOTA_MARGIN = 1.5  # etcd does not fill its pages, and Kubernetes needs room too.
@@ -190,18 +192,34 @@ async def _own_ranges(client: StoreClient, spec: ClusterSpec, left_out: list[str
 
 async def _read_leases(client: StoreClient, ids: set[int]) -> list[Lease]:
     """Return those of the leases that have not expired."""
-    waiting = iter(ids)
     leases: list[Lease] = []
 
-    async def read_some() -> None:
-        for lease in waiting:
-            answer = await client.lease_time_to_live(lease)
-            if answer.ttl_s >= 0 and answer.granted_ttl_s > 0:
-                remaining_s = max(answer.ttl_s, 1) if answer.granted_ttl_s > _SHORT_LEASE_S else 0
-                leases.append(Lease(lease, answer.granted_ttl_s, remaining_s=remaining_s))
+    async def read_one(lease: int) -> None:
+        answer = await client.lease_time_to_live(lease)
+        if answer.ttl_s >= 0 and answer.granted_ttl_s > 0:
+            remaining_s = max(answer.ttl_s, 1) if answer.granted_ttl_s > _SHORT_LEASE_S else 0
+            leases.append(Lease(lease, answer.granted_ttl_s, remaining_s=remaining_s))
 
-    await asyncio.gather(*(read_some() for _ in range(_PARALLEL_LEASES)))
+    await for_each_lease(ids, read_one)
     return sorted(leases, key=lambda lease: lease.id)
+
+
+async def for_each_lease(ids: Collection[int], work: Callable[[int], Awaitable[None]]) -> None:
+    """Run `work` for several leases at a time. The store has no request for many leases, but it confirms its
+    leader only once for all requests that wait together."""
+    waiting = iter(ids)
+
+    async def work_on_some() -> None:
+        for lease in waiting:
+            await work(lease)
+
+    count = min(math.ceil(len(ids) / _LEASES_PER_CONNECTION), _PARALLEL_LEASES)
+    workers = [asyncio.create_task(work_on_some()) for _ in range(count)]
+    try:
+        await asyncio.gather(*workers)  # A task group would wrap the StoreError that callers expect.
+    finally:
+        for worker in workers:
+            worker.cancel()
 
 
 def _read_accounts(access: StoreAccess, home: Home) -> AuthState:
