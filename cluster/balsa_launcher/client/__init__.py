@@ -92,6 +92,10 @@ class ClusterClient:
             return f"no answer yet ({failure(error)})"
         return None if status == 200 else body.decode(errors="replace").strip() or f"HTTP {status}"
 
+    def kept_connections(self) -> connection.Kept | None:
+        """Return the connections that the next request may reuse, or None if each request has its own."""
+        return None
+
     def _get_json_or_reason(self, url: str, context: ssl.SSLContext) -> tuple[Any, str]:
         try:
             status, body = self._get(url, context, self._timeout_s)
@@ -101,11 +105,12 @@ class ClusterClient:
         return (document, "") if status == 200 else (None, document.get("message", f"HTTP {status}"))
 
     def _get(self, url: str, context: ssl.SSLContext, timeout_s: float) -> tuple[int, bytes]:
-        return request("GET", url, context, timeout_s=timeout_s)
+        return request("GET", url, context, timeout_s=timeout_s, kept=self.kept_connections())
 
 
 class PollingClient(ClusterClient):
-    """A client that keeps its connections for a moment, since a TLS handshake costs ten times as much as a poll."""
+    """A client for many requests in a row. It keeps its connections for a moment, since a TLS handshake costs ten
+    times as much as a small request."""
 
     def __init__(self, home: Home, spec: ClusterSpec, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
         super().__init__(home, spec, timeout_s)
@@ -115,11 +120,11 @@ class PollingClient(ClusterClient):
     def close(self) -> None:
         connection.close_all(self._kept)
 
-    def _get(self, url: str, context: ssl.SSLContext, timeout_s: float) -> tuple[int, bytes]:
+    def kept_connections(self) -> connection.Kept:
         if time.monotonic() >= self._kept_until_s:
             self.close()
             self._kept_until_s = time.monotonic() + _KEPT_S
-        return request("GET", url, context, timeout_s=timeout_s, kept=self._kept)
+        return self._kept
 
 
 class Refused(ClusterError):

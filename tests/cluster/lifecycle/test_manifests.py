@@ -49,7 +49,7 @@ def test_only_what_may_still_come_is_waited_for(monkeypatch, version, kind, is_t
     monkeypatch.setattr(
         objects.client, "request", lambda _, url, *__, **___: answers.get(url, (404, refusal))
     )
-    client = SimpleNamespace(spec=SimpleNamespace(server=lambda: ""), api_context=None)
+    client = SimpleNamespace(spec=SimpleNamespace(server=lambda: ""), api_context=None, kept_connections=dict)
     content = {"apiVersion": version, "kind": kind, "metadata": {"name": "a", "namespace": "shop"}}
     tries = iter([None])
     with pytest.raises(StopIteration if is_tried_again else ClusterError):

@@ -42,7 +42,7 @@ class Project:
         self.intercept = lambda *_: None
         self.is_killed = False
         self.warnings = []
-        access = SimpleNamespace(spec=SimpleNamespace(server=str), api_context=None)
+        access = SimpleNamespace(spec=SimpleNamespace(server=str), api_context=None, kept_connections=dict)
         self.objects = Objects(access, lambda _: None, self.warnings.append)
         self.helm = Helm(self)
         self.works = lambda _: True
@@ -107,7 +107,7 @@ class Project:
         self.is_killed = True
         raise Killed
 
-    def _request(self, method, url, _context, body=None, headers=None, warn=None):
+    def _request(self, method, url, _context, body=None, headers=None, kept=None, warn=None):
         if method == "DELETE" and body:  # no garbage collector would finish it
             self.deletions.append(body)
             body = body.replace(b"Foreground", b"Background").replace(b"Orphan", b"Background")

@@ -7,7 +7,9 @@ from unittest.mock import Mock
 import orjson
 import pytest
 
+import balsa_launcher.client
 from balsa_control_plane.api import meta
+from balsa_launcher.client import PollingClient
 from balsa_launcher.cluster_file.description import Description
 from balsa_launcher.errors import ClusterError, ServiceMissing
 from balsa_launcher.home import Home
@@ -187,11 +189,12 @@ def run_command(project, monkeypatch):
     """Return a function that runs the command's own steps against an application that serves already."""
     project.up(workload(project), service(project))
     serve(project)
-    client = SimpleNamespace(home=project.home, spec=SimpleNamespace(server=str), api_context=None)
+    client = PollingClient(project.home, SimpleNamespace(server=str))
+    client.api_context = None
     monkeypatch.setattr(Home, "is_running", lambda _: True)
     contents_only.apply(monkeypatch)
     monkeypatch.setattr(spec_file, "existing", lambda home: (home, client.spec))
-    monkeypatch.setattr(start_steps, "ClusterClient", lambda *_: client)
+    monkeypatch.setattr(start_steps, "PollingClient", lambda *_: client)
     for name in ("wait", "is_ready"):
         monkeypatch.setattr(application, name, Mock())
 
@@ -202,6 +205,16 @@ def run_command(project, monkeypatch):
         start_steps.start(project.home, request, Progress(sys.stdout, 0.0))
 
     return run
+
+
+def test_the_requests_of_one_command_share_their_connections(project, run_command, monkeypatch):
+    request = Mock(wraps=balsa_launcher.client.request)
+    monkeypatch.setattr(balsa_launcher.client, "request", request)
+    run_command(workload(project), service(project))
+    pools = [call.kwargs["kept"] for call in request.call_args_list]
+    assert len(pools) > 1
+    assert pools[0] is not None
+    assert all(pool is pools[0] for pool in pools)
 
 
 @pytest.mark.parametrize(("label", "error"), [("typo", "would no longer answer"), ("b", "is paused")])

@@ -1,10 +1,11 @@
 """Prepares and executes the plan of `start_plan`. The code for a step is imported only if a plan has it."""
 
+from contextlib import closing
 from typing import Protocol, assert_never
 
 from balsa_base.program.suggestion import Balsa
 from balsa_launcher import stop
-from balsa_launcher.client import ClusterClient
+from balsa_launcher.client import ClusterClient, PollingClient
 from balsa_launcher.errors import ServiceMissing
 from balsa_launcher.home import Home
 from balsa_launcher.lifecycle import up
@@ -188,17 +189,18 @@ class Execution:
         application.check_ports(running, self._plan.cluster.wanted, self._progress)
 
     def _deploy(self) -> None:
-        contents.deploy(
-            self._client(),
-            self._request.described,
-            self._listed,
-            self._progress,
-            self._consent,
-            wait_s=self._request.wait_s,
-            delete_data=self._request.delete_data,
-            is_superseded=self._watcher.is_superseded if self._watcher else lambda: False,
-            missing_service=self._missing_service,
-        )
+        with closing(PollingClient(*spec_file.existing(self._home))) as client:
+            contents.deploy(
+                client,
+                self._request.described,
+                self._listed,
+                self._progress,
+                self._consent,
+                wait_s=self._request.wait_s,
+                delete_data=self._request.delete_data,
+                is_superseded=self._watcher.is_superseded if self._watcher else lambda: False,
+                missing_service=self._missing_service,
+            )
 
     def _check_images(self) -> None:
         if self._was_running:

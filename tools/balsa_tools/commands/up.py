@@ -6,6 +6,7 @@ import shlex
 import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction, Namespace
+from contextlib import closing
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -13,7 +14,7 @@ from typing import Any
 
 from balsa_base.program.suggestion import Advice, Balsa
 from balsa_launcher import old_releases, settings
-from balsa_launcher.client import ClusterClient
+from balsa_launcher.client import ClusterClient, PollingClient
 from balsa_launcher.cluster_file.description import Description
 from balsa_launcher.cluster_spec import ClusterSpec
 from balsa_launcher.components import COMPONENTS
@@ -349,9 +350,9 @@ def _print_result(home: Home, listed: Contents, elapsed_s: float, wait_s: float,
     if listed.objects or settings.PORTS.of(spec):
         from balsa_tools.commands import application  # this is slow to import
 
-        client = ClusterClient(home, spec)
-        if listed.objects or application.urls(client, ()):
-            application.print_answers(client, listed.objects, wait_s)
+        with closing(PollingClient(home, spec)) as client:
+            if listed.objects or application.urls(client, ()):
+                application.print_answers(client, listed.objects, wait_s)
 
 
 def _print_access(spec: ClusterSpec) -> None:

@@ -15,7 +15,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from balsa_base.program import threads
-from balsa_launcher.client import ClusterClient
+from balsa_launcher.client import ClusterClient, PollingClient
 from balsa_launcher.cluster_file import reader
 from balsa_launcher.cluster_file.description import Build, Description
 from balsa_launcher.errors import ClusterError, Interrupted, NotRunning, Superseded
@@ -215,8 +215,13 @@ class _Watch:
             raise _NothingBuilt
 
     def _update(self, described: Description, changed: Sequence[Path], saved_s: float) -> None:
+        with closing(PollingClient(*spec_file.existing())) as client:
+            self._update_with(client, described, changed, saved_s)
+
+    def _update_with(
+        self, client: ClusterClient, described: Description, changed: Sequence[Path], saved_s: float
+    ) -> None:
         progress = _Quiet(sys.stdout, saved_s)
-        client = ClusterClient(*spec_file.existing())
         contents = self._contents = self._contents or Contents(described)
         consent = project_file.Consent(
             self.home, self._file, described, must_ask=self._must_ask, is_repeated=not self._needs_apply

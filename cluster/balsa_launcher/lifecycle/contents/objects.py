@@ -244,8 +244,11 @@ class Objects:
         headers = {"Content-Type": _APPLY if method == "PATCH" else "application/json"}
         url = f"{self._api.spec.server()}{path}"
         data = orjson.dumps(body) if body else None
+        kept = self._api.kept_connections()
         try:
-            status, raw = client.request(method, url, self._api.api_context, data, headers, warn=warn)
+            status, raw = client.request(
+                method, url, self._api.api_context, data, headers, kept=kept, warn=warn
+            )
             answer = {} if status == _NOT_FOUND and not raw.startswith(b"{") else orjson.loads(raw)
         except (*client.FAILURES, orjson.JSONDecodeError) as error:
             raise Refusal(_UNAVAILABLE, f"no answer ({error})") from error
