@@ -1,7 +1,8 @@
 """One change as the journal's readers get it: its time, its author, its object, its cause and the changed
 fields."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -93,7 +94,7 @@ class Change:
             return []
         if not before or not after:
             return []
-        found = (difference for difference in differences(before, after) if not _is_silent(difference.path))
+        found = differences(before, after, skipped=SILENT)
         if self.object[:2] == ("", "secrets"):
             return [
                 Difference(difference.path, _redact(difference.before), _redact(difference.after))
@@ -113,16 +114,25 @@ def decode(value: bytes) -> Object:
 
 def is_equal(one: Any, other: Any) -> bool:
     """Tell whether two JSON values are the same. Unlike in Python, `true` is not `1`. `1.0` is, as in JSON."""
-    if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(is_equal(value, other[key]) for key, value in one.items())
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(is_equal, one, other))
-    return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)
+    if one != other:
+        return False
+    if not isinstance(one, dict | list):
+        return isinstance(one, bool) == isinstance(other, bool)
+    # Both comparisons run in C. Fields are visited only if their order or the type of a value differs.
+    with suppress(orjson.JSONEncodeError):  # The value is nested too deeply for the encoder.
+        if orjson.dumps(one) == orjson.dumps(other):
+            return True
+    if isinstance(one, dict):
+        return all(is_equal(value, other[key]) for key, value in one.items())
+    return all(map(is_equal, one, other))
 
 
-def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]:
-    """Yield the differences between two values in field order, each at the deepest path possible."""
-    if is_equal(before, after):
+def differences(
+    before: Any, after: Any, path: str = "", skipped: Container[str] = ()
+) -> Iterator[Difference]:
+    """Yield the differences between two values in field order, each at the deepest path possible. The
+    fields at the paths `skipped` are not compared."""
+    if path in skipped or is_equal(before, after):
         return
     if isinstance(before, dict) and isinstance(after, dict):
         removed = {key: None for key, value in before.items() if value is None and key not in after}
@@ -130,13 +140,13 @@ def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]
         if removed or added:
             yield Difference(path or ".", removed, added)
         for key in (*before, *(item for item in after if item not in before)):
-            yield from differences(before.get(key), after.get(key), f"{path}.{key}" if path else key)
+            yield from differences(before.get(key), after.get(key), f"{path}.{key}" if path else key, skipped)
     elif isinstance(before, list) and isinstance(after, list) and (by := _told_apart_by(before, after)):
         old, new = ({str(entry[by]): entry for entry in entries} for entries in (before, after))
         if [name for name in old if name in new] != [name for name in new if name in old]:
             yield Difference(path, list(old), list(new))
         for name in (*old, *(item for item in new if item not in old)):
-            yield from differences(old.get(name), new.get(name), f"{path}[{name}]")
+            yield from differences(old.get(name), new.get(name), f"{path}[{name}]", skipped)
     else:
         yield Difference(path, before, after)
 
@@ -153,10 +163,6 @@ def _told_apart_by(before: list[Any], after: list[Any]) -> str | None:
         ):
             return by
     return None
-
-
-def _is_silent(path: str) -> bool:
-    return any(path == silent or path.startswith((f"{silent}.", f"{silent}[")) for silent in SILENT)
 
 
 def _redact(value: Any) -> Any:

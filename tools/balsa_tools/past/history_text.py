@@ -76,6 +76,8 @@ def details(change: Change, cause: Change | None, with_status: bool = True) -> l
 
 def printable(line: str) -> str:
     """Escape control characters: what users have written into objects must not steer the terminal."""
+    if line.isprintable():
+        return line
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in line)
 
 
