@@ -34,7 +34,7 @@ DRIVERS = {  # name: module or module:function, and what it measures
     ),
     "waits": (
         "bench.cluster.waits.run:run",
-        "the commands, the dashboard's views and the pytest fixtures, on a small cluster and a ten times larger one",
+        "the commands, the dashboard's views and the pytest fixtures, on clusters of two sizes",
     ),
     "first-pod": ("bench.cluster.pods:run_first", "the start of a new node's first pod, and of later ones"),
     "idle": ("bench.cluster.start:run_idle", "CPU time and memory of a cluster that idles for five minutes"),

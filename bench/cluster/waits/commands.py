@@ -28,7 +28,14 @@ ON_RUNNING = (
     "store snapshot restore backup.db --data-dir restored",
     *("history", "history -A", "history configmap/hot", "history deployment/app-0", "history key//hot"),
     *("at rev:{revision} true", "at rev:{revision} {balsa} why", "revert configmap/hot --to rev:{revision}"),
-    *("snapshot", "restore", "open default true", "open backup.db true", "export exported", "save saved.balsa"),
+    *(
+        "snapshot",
+        "restore",
+        "open default true",
+        "open backup.db true",
+        "export exported",
+        "save saved.balsa",
+    ),
     *("image set bench/one:1 true", "image ls", "image rm bench/one:1", "image prune", "envtest"),
     *("pause scheduler-1", "resume scheduler-1", "kill scheduler-1"),
     *("down", "up", "down --now"),
@@ -89,9 +96,7 @@ def program() -> str:
 def measure(shell: Shell, lines: Iterable[str], **values: object) -> dict[str, Wait]:
     """Run each line as the arguments of `balsa`, with `values` in place of the names in braces."""
     quoted = {name: shlex.quote(str(value)) for name, value in {**values, "balsa": program()}.items()}
-    return {
-        f"balsa {line}": shell.time([program(), *shlex.split(line.format_map(quoted))]) for line in lines
-    }
+    return {f"balsa {line}": shell.time([program(), *shlex.split(line.format_map(quoted))]) for line in lines}
 
 
 def _cpu_of_children_s() -> float:

@@ -74,4 +74,6 @@ async def _ask(session: aiohttp.ClientSession, path: str, body: dict[str, Any] |
     method = "GET" if body is None else "POST"
     async with session.request(method, path.format(now_ms=time.time_ns() // 10**6), json=body) as response:
         text = await response.text()
-    return Wait(time.monotonic() - began_s, failure=None if response.ok else f"HTTP {response.status}: {text}")
+    return Wait(
+        time.monotonic() - began_s, failure=None if response.ok else f"HTTP {response.status}: {text}"
+    )
