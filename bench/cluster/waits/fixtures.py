@@ -7,7 +7,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from bench.cluster.waits.commands import Shell, Wait
-from bench.versions import ROOT
+from tests.support.layout import ROOT
 
 
 def measure(directory: Path, project: Path, size: int) -> dict[str, Wait]:

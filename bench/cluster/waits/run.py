@@ -8,6 +8,7 @@ from balsa_base.program import output
 from bench import versions
 from bench.cluster.waits import commands, contents, fixtures, views
 from bench.cluster.waits.commands import Shell, Wait, is_selected
+from tests.support.versions import Code
 
 _SMALL = 1
 _LARGE = 10
@@ -34,7 +35,7 @@ def _row(name: str, small: Wait, large: Wait) -> list[str]:
     return [name, *("-" if figure is None else f"{figure:.2f}" for figure in figures)]
 
 
-def _measure(code: versions.Code, size: int) -> dict[str, Wait]:
+def _measure(code: Code, size: int) -> dict[str, Wait]:
     with tempfile.TemporaryDirectory(prefix="balsa-waits-") as name:
         directory = Path(name)
         (directory / "project").mkdir()
@@ -47,7 +48,7 @@ def _measure(code: versions.Code, size: int) -> dict[str, Wait]:
         return waits
 
 
-def _on_one_cluster(code: versions.Code, directory: Path, project: Path, size: int) -> dict[str, Wait]:
+def _on_one_cluster(code: Code, directory: Path, project: Path, size: int) -> dict[str, Wait]:
     with code.home() as home:
         shell = Shell(directory, {"BALSA_HOME": str(home.root)})
         waits = commands.measure(shell, [commands.UP], project=project)
