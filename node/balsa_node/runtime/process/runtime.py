@@ -72,7 +72,7 @@ KILL_SLACK_S = 10.0  # added to a container's grace period, for SIGKILL to take 
 
 class ProcessRuntime:
     name = "process"
-    version = "0.9.0"  # as in pyproject.toml; reading the metadata would slow each start
+    version = "0.10.0"  # as in pyproject.toml; reading the metadata would slow each start
     handlers = HANDLERS
 
     def __init__(
