@@ -24,6 +24,8 @@ class _Case(NamedTuple):
 
 def line(result: Result) -> str:
     last = result.job.log.read_text(errors="replace").strip().rpartition("\n")[2].strip("= ")
+    if result.status not in (0, 1):  # A crash at the exit leaves no other trace.
+        last = f"exit status {result.status}: {last}"
     times = f"{result.took_s:4.0f} s, from {result.began_s:4.0f} s"
     return f"{'FAILED' if result.status else 'ok':<6} {result.job.name:<34} {times}  {last[:100]}"
 
