@@ -139,12 +139,12 @@ def value_sizes(records: Sequence[KeptRecord]) -> list[int]:
 
 def in_columns(records: Sequence[KeptRecord]) -> list[Columns]:
     """Return the records in columns. Those that follow each other in a block are copied from it as they are."""
-    found: list[Columns] = []
-    converted = 0  # The records before this position are in `found`.
+    blocks: list[Columns] = []
+    converted = 0  # The records before this position are in `blocks`.
 
     def convert_up_to(position: int) -> None:
         parts = batched(plain(records[converted:position]), columns.MAX_RECORDS, strict=False)
-        found.extend(map(Columns.from_records, parts))
+        blocks.extend(map(Columns.from_records, parts))
 
     end = 0
     for block, neighbours in groupby(_blocks_of(records)):
@@ -154,10 +154,10 @@ def in_columns(records: Sequence[KeptRecord]) -> list[Columns]:
             continue
         if copy := _copied(block, cast("Sequence[ColdRecord]", records[start:end])):
             convert_up_to(start)
-            found.append(copy)
+            blocks.append(copy)
             converted = end
     convert_up_to(len(records))
-    return found
+    return blocks
 
 
 def _blocks_of(records: Sequence[KeptRecord]) -> list[_Block | None]:
