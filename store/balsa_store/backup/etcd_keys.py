@@ -18,7 +18,7 @@ from balsa_base.encodings.protobuf import bytes_field, read_varint, varint
 from balsa_store.bbolt.pages import LEAF_ELEMENT, PAGE
 from balsa_store.bbolt.writer import NODE_BYTES, Columns, Entry, Leaf
 from balsa_store.mvcc import slices
-from balsa_store.mvcc.cold import plain, value_sizes
+from balsa_store.mvcc.cold import plain
 from balsa_store.mvcc.messages import KeptRecord, Record
 from balsa_store.mvcc.snapshot import Damaged, MvccView
 from balsa_store.protobuf import records as wire
@@ -104,14 +104,21 @@ def _most_entry_bytes(records: list[KeptRecord]) -> list[int]:
     """Return the most that each of these records, which are in the order of their revisions, takes in a leaf."""
     # Each field has a byte for its tag. In the usual entry, the two sizes and the version take one byte each.
     usual_bytes = LEAF_ELEMENT.size + REVISION.size + 2 * (1 + len(varint(records[-1].mod_revision))) + 3 * 2
+    limit_bytes = usual_bytes + _ONE_BYTE_NUMBERS
     return [
-        len(record.key)
-        + value_bytes
-        + usual_bytes
-        + (_LONG_SIZES_BYTES if len(record.key) + value_bytes >= _ONE_BYTE_NUMBERS else 0)
-        + (_LONG_NUMBERS_BYTES if record.version >= _ONE_BYTE_NUMBERS or record.lease else 0)
-        for record, value_bytes in zip(records, value_sizes(records), strict=True)
+        size_bytes
+        if type(record) is Record
+        and (size_bytes := len(record.key) + len(record.value) + usual_bytes) < limit_bytes
+        and record.version < _ONE_BYTE_NUMBERS
+        and not record.lease
+        else usual_bytes + _most_unusual_bytes(record)
+        for record in records
     ]
+
+
+def _most_unusual_bytes(record: KeptRecord) -> int:
+    numbers_bytes = _LONG_NUMBERS_BYTES if record.lease or record.version >= _ONE_BYTE_NUMBERS else 0
+    return len(record.key) + record.value_bytes + _LONG_SIZES_BYTES + numbers_bytes
 
 
 def _entries(kept: list[KeptRecord], first_sub: int) -> Columns:

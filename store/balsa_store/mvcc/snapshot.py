@@ -20,7 +20,7 @@ from typing import Annotated
 import msgspec
 
 from balsa_store.mvcc import slices
-from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, ColdRecord, in_columns, plain
+from balsa_store.mvcc.cold import SMALL_VALUE_BYTES, in_columns, plain
 from balsa_store.mvcc.columns import Columns
 from balsa_store.mvcc.messages import KeptRecord, Record
 from balsa_store.mvcc.sizes import RECORD_OVERHEAD_BYTES, with_overhead_bytes
@@ -71,8 +71,9 @@ class Mixed(msgspec.Struct, array_like=True, tag="mixed"):
 
     @classmethod
     def from_records(cls, records: list[KeptRecord], hashes: list[int] | None) -> Mixed:
+        # Only a large value is ever compressed or in a file.
         is_large = bytes(
-            [type(record) is ColdRecord or record.value_bytes >= SMALL_VALUE_BYTES for record in records]
+            [type(record) is not Record or len(record.value) >= SMALL_VALUE_BYTES for record in records]
         )
         small = plain(list(compress(records, map(not_, is_large))))
         return cls(small, in_columns(list(compress(records, is_large))), is_large, hashes)
