@@ -16,9 +16,8 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 
 _LEAF_KEYS = 512  # A leaf is split at twice this size, and joined with a neighbour below half of it.
-_INSERTED_SHARE = (
-    8  # Up to one in this many entries of a leaf are inserted one by one, instead of sorting all.
-)
+# Up to one in this many entries of a leaf are inserted one by one, instead of sorting all.
+_INSERTED_SHARE = 8
 
 
 class SortedMap[V]:
