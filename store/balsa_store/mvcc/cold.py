@@ -116,7 +116,7 @@ def plain(records: Sequence[KeptRecord]) -> list[Record]:
             row = _unpack_row(block.rows, record.number * _ROW_BYTES)
             modified, created, lease, value_bytes, start, size_bytes, checksum = row
             value = content[start - first : start - first + size_bytes]
-            if crc32(value) == checksum:  # Otherwise `plain` reads it again, and reports the damage.
+            if crc32(value) == checksum:  # Otherwise the record reads it again, and reports the damage.
                 if size_bytes < value_bytes and block.decompress is not None:
                     value = block.decompress(value)
                 plain_records.append(Record(record.key, value, created, modified, record.version, lease))
@@ -264,11 +264,11 @@ class ColdValues:
             return list(records)
         kept: list[KeptRecord] = []
         for part in batched(records, columns.MAX_RECORDS, strict=False):
-            plain = [
+            large = [
                 record for record in part if type(record) is Record and len(record.value) >= SMALL_VALUE_BYTES
             ]
-            if len(plain) == len(part):
-                kept += self.kept_as_block(Columns.from_records(plain), store_bytes) or plain
+            if len(large) == len(part):
+                kept += self.kept_as_block(Columns.from_records(large), store_bytes) or large
             else:
                 kept += [self.kept(record, store_bytes) for record in part]
         return kept

@@ -15,7 +15,7 @@ records, so that a snapshot that lost its tail is not taken for a whole one.
 from collections.abc import Iterator
 from itertools import chain, compress
 from operator import not_
-from typing import Annotated
+from typing import Annotated, cast
 
 import msgspec
 
@@ -64,9 +64,8 @@ class Mixed(msgspec.Struct, array_like=True, tag="mixed"):
 
     small: list[Record]
     large: list[Columns]
-    is_large: (
-        bytes  # For each record in order, 1 if it is the next of `large`, or 0 if it is the next of `small`.
-    )
+    # For each record in order, 1 if it is the next of `large`, or 0 if it is the next of `small`.
+    is_large: bytes
     hashes: list[Annotated[int, msgspec.Meta(ge=0, lt=2**32)]] | None  # The base has no rolling hashes.
 
     @classmethod
@@ -75,7 +74,7 @@ class Mixed(msgspec.Struct, array_like=True, tag="mixed"):
         is_large = bytes(
             [type(record) is not Record or len(record.value) >= SMALL_VALUE_BYTES for record in records]
         )
-        small = plain(list(compress(records, map(not_, is_large))))
+        small = cast("list[Record]", list(compress(records, map(not_, is_large))))
         return cls(small, in_columns(list(compress(records, is_large))), is_large, hashes)
 
 
