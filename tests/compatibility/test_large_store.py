@@ -33,22 +33,12 @@ async def test_snapshots_pass_between_both_releases_and_then_change_to_columns(t
     def installs(member):
         return member.log.read_text().count("installed a snapshot")
 
-    async def lead(leader):
-        async def leads():
-            status = await client.status(leader.url)
-            if status.leader != status.member_id:
-                await client.move_leader(status.member_id)
-            return status.leader == status.member_id
-
-        await eventually(leads)
-
     async def restart(member, source, leader):
         """Stop the member for long enough to need the leader's snapshot."""
-        await lead(leader)
+        await cluster.hand_over(leader)
         await member.terminate()
-        for _ in range(
-            Limits().snapshot_wal_bytes // 2 // len(PADDING) + 2
-        ):  # more than it keeps for followers
+        kept_bytes = Limits().snapshot_wal_bytes // 2  # The leader keeps this much log for its followers.
+        for _ in range(kept_bytes // len(PADDING) + 2):
             await client.txn([], [], [Op.put(b"never", PADDING)])
         snapshots = leader.log.read_text().count("took a snapshot")
         while leader.log.read_text().count("took a snapshot") < snapshots + 2:

@@ -42,16 +42,10 @@ async def test_leases_expire_alike_on_members_of_both_versions(tmp_path, tls, re
     async def expire_a_lease(leader):
         """Let this member lead, grant the same ID as before, and compare the members after its expiry."""
 
-        async def leads():
-            status = await client.status(leader.url)
-            if status.leader != status.member_id:
-                await client.move_leader(status.member_id)
-            return status.leader == status.member_id
-
         async def has_expired():
             return not (await client.range(b"short")).kvs
 
-        await eventually(leads)
+        await cluster.hand_over(leader)
         async with cluster.client(leader.url) as alone:
             await alone.lease_grant(2, id=SHORT)
             await alone.lease_keep_alive(SHORT)

@@ -115,9 +115,7 @@ async def test_members_of_the_last_release_are_upgraded_under_load_and_never_sus
     async def compares(member):
         """Make the member lead, and wait for a comparison in which all others give their hash."""
         began = len(member.log.read_text())
-        status = await client.status(member.url)
-        if status.leader != status.member_id:
-            await client.move_leader(status.member_id)
+        await cluster.hand_over(member)
 
         def has_compared():
             lines = member.log.read_text()[began:].splitlines()

@@ -19,6 +19,7 @@ from tests.support.layout import ROOT
 from tests.support.ports import free_port
 from tests.support.versions import Code
 from tests.support.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
+from tests.support.waiting import eventually
 
 START_TIMEOUT_S = 20.0
 
@@ -140,6 +141,18 @@ class BalsaCluster:
                             return member
                 await asyncio.sleep(0.05)
         raise AssertionError("no leader")
+
+    async def hand_over(self, member: BalsaMember) -> None:
+        """Make this member the leader."""
+        async with self.client(request_timeout_s=30) as client:
+
+            async def leads() -> bool:
+                status = await client.status(member.url)
+                if status.leader != status.member_id:
+                    await client.move_leader(status.member_id)
+                return status.leader == status.member_id
+
+            await eventually(leads)
 
 
 @asynccontextmanager
