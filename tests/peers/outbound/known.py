@@ -27,6 +27,9 @@ KNOWN = {
     r"^\.client\.(Content-Length|Transfer-Encoding): [^|]*\| .* → \d+ \{[^}]*'Content-Type': 'text/html": (
         "Kubernetes computes the length of an HTML page again, and Balsa streams the page."
     ),
+    r"^\.client\.(Content-Length: 0 ≠ absent|Transfer-Encoding: absent ≠ chunked) \| .* chunks b''$": (
+        "Go's reverse proxy gives an empty chunked response a length, if the body ends before its timer flushes."
+    ),
     r"^\.client\.Connection: absent ≠ close \| HEAD ": (
         "Balsa closes the connection after a HEAD of an HTML page, or if the backend gives no length."
     ),

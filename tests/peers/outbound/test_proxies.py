@@ -61,7 +61,7 @@ def _case(backend, prefixes):
         )
         backend.answer = lambda _: reply
         backend.asked = []
-        drawn = f"{method} {target} {headers} → {reply.code} {given} {reply.body[:40]}"
+        drawn = f"{method} {target} {headers} → {reply.code} {given} {reply.framing} {reply.body[:40]}"
         return drawn, {
             "client": _answer(side, method, target, body, headers),
             "backend": _asked(side, backend),
