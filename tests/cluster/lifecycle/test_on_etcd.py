@@ -201,6 +201,37 @@ def test_a_second_move_does_not_bring_old_values_back(sim, stores, is_running, h
     assert stores.etcd.values()["balance"] == "5"
 
 
+def test_a_first_move_does_not_hide_an_own_value(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put({"balance": "5"})
+    stores.etcd.put({"balance": "100"})
+    assert "has 1 key with another value or lease: balance. Your" in sim.balsa(f"up --move-data {ETCD}")
+
+
+@pytest.mark.parametrize(("has_record", "named"), [(True, "revoked."), (False, "revoked, theirs.")])
+def test_a_move_knows_deleted_keys_if_no_own_key_is_left(sim, stores, has_record, named):
+    move = f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m"
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put({"revoked": "yes"})
+    sim.balsa(move)
+    stores.own.store.delete_keys([b"revoked"])
+    stores.etcd.store.delete_keys([b"revoked"])
+    sim.balsa("up --move-data --reset etcd-servers")
+    mark = "/registry.balsa_owner"
+    stores.etcd.put({"revoked": "yes", "theirs": "old"} | {mark: f"{sim.spec.token} {sim.home.root}"})
+    if not has_record:
+        sim.home.moved_keys.unlink()
+    assert f"deleted since a move: {named} Your" in sim.balsa(move)
+
+
+def test_the_mark_of_another_cluster_does_not_count_as_a_move(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.etcd.put({"theirs": "old", "/registry.balsa_owner": "token /other"})
+    output = sim.balsa(f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m")
+    assert "/other" in output
+    assert "deleted since" not in output
+
+
 def test_the_record_of_moved_keys_keeps_its_format(sim, stores):
     sim.up(f"{SMALL} --nodes 0")
     stores.etcd.put({"revoked": "yes"})

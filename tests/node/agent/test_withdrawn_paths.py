@@ -1,9 +1,11 @@
 """A node knows which containers keep a path of the machine that is no longer shared."""
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
+from balsa_node import linux
 from balsa_node.agent.errors import VolumeError
 from balsa_node.agent.volumes import host_mounts, path_record, withdrawn_paths
 from balsa_node.runtime.interface import ContainerConfig, Mount, SandboxConfig
@@ -94,3 +96,59 @@ async def test_a_record_that_cannot_be_read_is_an_error(node: Node, text: str) -
     (node.root / withdrawn_paths.FILE).write_text(text)
     with pytest.raises(VolumeError, match="damaged or of a newer Balsa"):
         await node.kept("")
+
+
+@pytest.mark.parametrize(("later", "unmounted"), [("/srv/a:/data", []), ("", [("/data", False)])])
+async def test_a_read_only_mount_is_unmounted_unless_it_becomes_writable(node: Node, later, unmounted):
+    await node.kept("/srv/a:/data:ro")
+    await node.kept(later)
+    assert node.unmounted == unmounted
+
+
+@pytest.mark.parametrize(
+    "mount",
+    [
+        Mount("/v", "/srv/a/db", image="image"),
+        Mount("/v", "/srv/a/db", node_path="/srv/a/db"),
+        Mount("/v", "/srv/a/uid/scratch"),
+    ],
+    ids=["of an image", "of the node's root", "of the pod"],
+)
+async def test_other_files_with_the_name_of_a_withdrawn_path_do_not_count(node: Node, mount: Mount) -> None:
+    path_record.write(node.root, path_record.Record(shared=["/srv/a"]))
+    await node.kept("/srv/a:/data")
+    await node.run(mount)
+    path_record.write(node.root, path_record.Record())
+    assert await node.kept("") == {}
+
+
+@pytest.mark.parametrize(("point", "kept"), [("/host/data", {"uid": {"/srv/a"}}), ("/host/other", {})])
+async def test_a_volume_of_the_nodes_root_keeps_the_mounts_inside_it(node: Node, monkeypatch, point, kept):
+    monkeypatch.setattr(linux, "mounts", lambda _pid: [(point, "ext4")])
+    await node.kept("/srv/a:/data")
+    await node.run(Mount("/host", "/", node_path="/"))
+    assert await node.kept("") == kept
+
+
+async def test_a_container_whose_sandbox_was_removed_meanwhile_is_ignored(node: Node) -> None:
+    await node.kept("/srv/a:/data")
+    await node.run(Mount("/v", "/srv/a"))
+    node.sandboxes.clear()
+    assert await node.kept("") == {}
+
+
+async def test_a_runtime_needs_neither_a_root_nor_shared_paths(node: Node) -> None:
+    await node.kept("/srv/a:/data")
+    await node.run(Mount("/v", "/srv/a"))
+    runtime = FakeRuntime()
+    runtime.sandboxes = node.sandboxes
+    runtime.containers = node.containers
+    assert await withdrawn_paths.WithdrawnPaths(node.root, [], runtime).close() == {"uid": {"/srv/a"}}
+
+
+async def test_unchanged_mounts_need_neither_the_runtime_nor_a_write(node: Node, tmp_path: Path) -> None:
+    await node.kept("/srv/a:/data")
+    (earlier := tmp_path / "earlier").hardlink_to(node.root / withdrawn_paths.FILE)
+    node.list_containers = AsyncMock(side_effect=ConnectionRefusedError)
+    assert await node.kept("/srv/a:/data") == {}
+    assert earlier.samefile(node.root / withdrawn_paths.FILE)

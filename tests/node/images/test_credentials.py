@@ -1,5 +1,6 @@
 """Which of a pod's or a user's credentials fit a repository."""
 
+import hashlib
 import json
 import os
 import subprocess
@@ -11,6 +12,7 @@ import pytest
 
 from balsa_node.images import credentials
 from balsa_node.images.credentials import Credentials
+from balsa_node.images.node_view import NodeView
 
 ENTRY = {"username": "u", "password": "p"}
 KNOWN = Credentials("u", "p")
@@ -204,3 +206,41 @@ def test_logins_in_a_variable_are_used_but_never_quoted(tmp_path: Path) -> None:
     assert credentials.lookup(documents(json.dumps({"auths": {"r.test": ENTRY}})), "r.test/a") == [KNOWN]
     (trouble,) = credentials.troubles(documents('{"auths": planted'))
     assert trouble == "DOCKER_AUTH_CONFIG was skipped, because it is not a JSON object"
+
+
+def test_a_registry_token_is_read_and_has_a_fingerprint_of_its_own() -> None:
+    found = credentials.lookup([{"auths": {"r.test": {"registrytoken": "t"}}}], "r.test/a")
+    assert found == [Credentials(registry_token="t")]
+    assert found[0].fingerprint != Credentials(registry_token="u").fingerprint
+
+
+def test_the_fingerprints_that_an_image_store_has_recorded_still_match() -> None:
+    assert KNOWN.fingerprint == hashlib.sha256(b'["u", "p", ""]').hexdigest()
+
+
+@pytest.mark.parametrize("entry", ["text", {}, {"auth": "dTpw"}])
+def test_only_an_auth_that_cannot_be_decoded_is_reported(entry: object) -> None:
+    assert list(credentials.unreadable([{"auths": {"r.test": entry}}], "r.test/a")) == []
+
+
+def test_an_auth_that_cannot_be_decoded_is_reported_with_its_secret() -> None:
+    document = {"auths": {"r.test": {"auth": "a"}}}
+    reports = credentials.unreadable([document, credentials.from_secret(document, SECRET)], "r.test/a")
+    assert [report.partition(" was skipped")[0] for report in reports] == [
+        "the login for r.test",
+        "the login for r.test in the Secret shop/pull",
+    ]
+
+
+def test_a_node_uses_the_first_login_file_that_can_be_read(tmp_path: Path) -> None:
+    (tmp_path / "config.json").write_text("{")
+    (tmp_path / ".dockercfg").write_text(json.dumps({"r.test": ENTRY}))
+    documents = credentials.of_node(NodeView({"/var/lib/kubelet": str(tmp_path)}))
+    assert credentials.lookup(documents, "r.test/a") == [KNOWN]
+
+
+def test_logins_in_a_variable_have_to_be_an_object(tmp_path: Path) -> None:
+    documents = credentials.of_user("r.test", False, {"HOME": str(tmp_path), "DOCKER_AUTH_CONFIG": "[]"})
+    assert credentials.troubles(documents) == [
+        "DOCKER_AUTH_CONFIG was skipped, because it is not a JSON object"
+    ]

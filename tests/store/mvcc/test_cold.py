@@ -14,7 +14,14 @@ from balsa_store.lease.table import LeaseTable
 from balsa_store.mvcc import cold, columns, compression, repacking, slices, snapshot
 from balsa_store.mvcc.cold import ColdRecord
 from balsa_store.mvcc.loader import loading
-from balsa_store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
+from balsa_store.mvcc.messages import (
+    CompactionRequest,
+    CompressedRecord,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    Record,
+)
 from balsa_store.mvcc.slices import finished
 from balsa_store.mvcc.snapshot import MvccView
 from balsa_store.mvcc.store import MvccStore
@@ -46,6 +53,16 @@ def test_nothing_tells_that_values_are_in_files(space: ScratchSpace, monkeypatch
     assert list(MvccView(loaded).chunks()) == chunks
     assert (loaded.size_bytes, loaded.hash_at(0)) == (plain.size_bytes, plain.hash_at(0))
     assert ColdRecord in forms(store) & forms(loaded)
+
+
+def test_a_value_that_is_compressed_in_memory_has_its_plain_size(monkeypatch) -> None:
+    monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+    monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)
+    store = MvccStore(LeaseTable())
+    history(store)
+    records = store.log.slice(0, len(store.log))
+    assert CompressedRecord in set(map(type, records))
+    assert cold.value_sizes(records) == [len(record.plain().value) for record in records]
 
 
 @pytest.mark.costly

@@ -62,3 +62,8 @@ CASES: dict[str, tuple[list[Chunk], str]] = {
 def test_refused(chunks: list[Chunk], why: str) -> None:
     with pytest.raises(Damaged, match=why):
         finished(loading(map(msgspec.msgpack.encode, chunks), LeaseTable()))
+
+
+def test_an_empty_base_behind_the_log_contradicts_nothing() -> None:
+    chunks = [HEADER, Mixed([NEW], [], b"\0", [7]), Base([]), End(1, 7)]
+    assert finished(loading(map(msgspec.msgpack.encode, chunks), LeaseTable())).index.current(b"k") == NEW
