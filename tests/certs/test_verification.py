@@ -11,7 +11,7 @@ from cryptography.x509.oid import NameOID
 
 from balsa_certs.errors import Untrusted
 from balsa_certs.name_constraints import permits
-from balsa_certs.verification import MAX_SIGNATURES, ClientAuthorities, is_request_signed
+from balsa_certs.verification import MAX_SIGNATURES, ClientAuthorities, is_for_servers, is_request_signed
 from tests.certs.hierarchy import CLIENT, SERVER, Issued, issue
 
 URI = x509.UniformResourceIdentifier
@@ -270,3 +270,20 @@ def test_a_request_may_not_be_signed_with_md5() -> None:
     key = rsa.generate_private_key(65537, 1024)
     request = _request_signed_with(key, _RSA_WITH_MD5, padding.PKCS1v15(), hashes.MD5())
     assert not is_request_signed(request)
+
+
+@pytest.mark.parametrize(
+    ("sans", "usage_of_issuer", "expected"),
+    [
+        ((x509.DNSName("m1"),), SERVER, True),
+        ((x509.IPAddress(ipaddress.ip_address("192.0.2.1")),), SERVER, True),
+        ((x509.DNSName("m1"),), CLIENT, False),
+        ((x509.DNSName(""),), SERVER, False),
+        ((URI("https://m1"),), SERVER, False),
+        ((), SERVER, False),
+    ],
+)
+def test_a_server_names_a_host_and_its_whole_chain_allows_servers(sans, usage_of_issuer, expected) -> None:
+    issuer = issue("issuer", ROOT, ca=True, usages=(usage_of_issuer,))
+    server = issue("m1", issuer, usages=(SERVER,), sans=sans)
+    assert is_for_servers([server.certificate, issuer.certificate]) is expected

@@ -1,6 +1,7 @@
 """The data of claims is in the user's folder, if that is mounted where kind keeps its volumes."""
 
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -65,3 +66,14 @@ async def test_the_data_goes_with_its_volume_while_it_is_shared(
 def test_a_link_that_the_user_has_made_is_not_followed_for_a_deletion(tmp_path: Path) -> None:
     (tmp_path / "v").symlink_to("/mnt/disk")
     assert claims_folder.data_of(tmp_path / "v") is None
+
+
+async def test_a_volume_stays_reachable_while_its_mount_is_unchanged(node: Node, tmp_path: Path) -> None:
+    mount(tmp_path, f"kept:{IN_NODE}")
+    await node.mount()
+    with mock.patch.object(Path, "unlink", side_effect=AssertionError("the link is missing for a moment")):
+        mount(tmp_path, f"kept:{IN_NODE}")
+    claims_folder.require_reachable(tmp_path / "node/local-volumes/v")
+    mount(tmp_path, "")
+    with pytest.raises(VolumeError):
+        claims_folder.require_reachable(tmp_path / "node/local-volumes/v")

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -9,6 +10,7 @@ from balsa_node.images.authentication import DENIED, Authenticator
 from balsa_node.images.credentials import Credentials
 from balsa_node.images.endpoint import Endpoint
 from balsa_node.images.errors import PullFailed
+from balsa_node.images.refusals import Refusals, Standing
 from tests.node.images.settings_support import Answer
 from tests.support.tables import awaited
 
@@ -149,3 +151,38 @@ async def test_only_the_endpoints_own_token_server_gets_its_headers(
     made = Authenticator(SimpleNamespace(send=send), endpoint, None)
     await made.answer(f'Bearer realm="{realm}"', False, challenger)
     assert sent == ({"x-key": "k"} if is_sent else {})
+
+
+async def test_a_registry_token_answers_only_a_bearer_challenge() -> None:
+    known = Credentials("own", "1", registry_token="T")
+    made = authenticator([], known=known)
+    for challenge, expected in ((BEARER, "Bearer T"), ('Basic realm="r"', known.basic)):
+        async with made.turn(ENDPOINT.url):
+            await made.answer(challenge, False)
+        assert made.headers["Authorization"] == expected
+
+
+@pytest.mark.parametrize(
+    ("known", "status", "expected"),
+    [
+        (OWN, 400, Standing.DOUBTED),
+        (Credentials(identity_token="I"), 400, Standing.REFUSED),
+        (OWN, 404, Standing.GOOD),
+    ],
+)
+async def test_what_a_token_server_says_about_a_login(tmp_path, known, status, expected) -> None:
+    refusals = Refusals(tmp_path)
+    web = SimpleNamespace(send=AsyncMock(return_value=Answer(status)))
+    with pytest.raises(PullFailed):
+        await Authenticator(web, ENDPOINT, known, refusals=refusals).answer(BEARER, False)
+    assert refusals.standing("r.test", known) is expected
+    assert any(tmp_path.iterdir()) is (expected is not Standing.GOOD)
+
+
+@pytest.mark.parametrize("known", [OWN, None])
+async def test_a_refused_token_says_nothing_against_the_login(tmp_path, known) -> None:
+    web = SimpleNamespace(send=AsyncMock(return_value=Answer(200, TOKEN)))
+    made = Authenticator(web, ENDPOINT, known, refusals=Refusals(tmp_path))
+    await made.answer(BEARER, False)
+    await made.note_refusal(ENDPOINT.url)
+    assert list(tmp_path.iterdir()) == []

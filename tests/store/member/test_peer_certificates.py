@@ -24,6 +24,7 @@ from balsa_store.raft.config import Binding
 from balsa_store.raft.network import peer_rule
 from balsa_store.raft.network.discovery import who_is_there
 from balsa_store.raft.network.greeting import Verdict
+from tests.certs import hierarchy
 from tests.store.members import Cluster, ready
 from tests.support.waiting import eventually
 
@@ -322,3 +323,10 @@ async def test_the_dates_matter_only_in_the_certificates_of_the_user(
     async with site.cluster.running():
         assert await site.granted(site.issue("m2", ["127.0.0.2"])) == set()
     assert any("not yet valid" in str(getattr(line, "pairs", "")) for line in caplog.records)
+
+
+def test_a_certificate_needs_a_common_name_only_if_names_are_listed():
+    chain = [hierarchy.issue("", organization="peers", sans=(x509.DNSName("m1"),)).der]
+    peer_rule.check_chain(chain, peer_rule.AllowedNames())
+    with pytest.raises(Untrusted, match="the common name '' is not in"):
+        peer_rule.check_chain(chain, peer_rule.AllowedNames(["m1"]))

@@ -123,3 +123,11 @@ def test_the_keys_are_sorted_in_the_background_after_a_load():
     assert any(keys != sorted(keys) for keys in leaves), "one step has sorted all of them"
     release(loaded)
     assert all(keys == sorted(keys) for keys in leaves)
+
+
+def test_compacted_keys_are_in_columns_too():
+    fill(store := MvccStore(LeaseTable()), 100)
+    store.compact(CompactionRequest(store.revision))
+    release(store)
+    tags = {msgspec.msgpack.decode(chunk)[0] for chunk in MvccView(store, has_columns=True).chunks()}
+    assert tags == {"header", "layout", "mixed", "end"}

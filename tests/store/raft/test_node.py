@@ -397,6 +397,32 @@ async def test_a_peer_that_cannot_decide_is_asked_for_its_members_once_at_a_time
     greeter.on_deferred(C)
     await asyncio.sleep(6)
     assert who_is_there.await_count == 1
+    await asyncio.sleep(60)
+    greeter.on_deferred(C)
+    await asyncio.sleep(6)
+    assert who_is_there.await_count == 2
+
+
+async def test_a_leader_that_a_peer_knows_at_an_old_url_hands_over(directory, who_is_there):
+    node = await directory.lead(client_tls=CLIENT_TLS)
+    node.transfer_leadership = AsyncMock()
+    who_is_there.return_value = Join(7, [replace(A, peer_urls=tuple(url("old"))), B])
+    await node._chores._hand_over_if_unknown(C)
+    node.transfer_leadership.assert_awaited_once_with(B.id)
+
+
+@pytest.mark.parametrize("change", ["none", "a voter moves", "a learner leaves"])
+async def test_no_other_change_counts_as_the_unfinished_removal_of_a_voter(directory, change):
+    node = await directory.lead()
+    await node.add_member(Member(ident("D"), "D", tuple(url("D")), (), is_learner=True))
+    node.transport.connected.clear()
+    if change == "a voter moves":
+        with pytest.raises(OutcomeUnknown):
+            await node.update_member(replace(C, peer_urls=tuple(url("E"))))
+    elif change == "a learner leaves":
+        with pytest.raises(OutcomeUnknown):
+            await node.remove_member(ident("D"))
+    assert node._chores._unfinished_removal() is None
 
 
 async def test_a_stopped_member_asks_no_peer_for_its_members(directory, who_is_there):

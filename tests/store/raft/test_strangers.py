@@ -3,7 +3,9 @@
 import asyncio
 import socket
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -264,3 +266,60 @@ def test_a_connection_sends_at_once_and_notices_a_dead_peer_where_the_system_can
             True,
             has_timeout,
         ]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "listened"),
+    [
+        (["0.0.0.0"], [None]),
+        (["[::]"], [None]),
+        (["127.0.0.1"], ["127.0.0.1"]),
+        (["0.0.0.0", "[::]"], ["0.0.0.0", "::"]),
+    ],
+)
+def test_a_wildcard_stands_for_both_families_if_it_has_its_port_alone(hosts, listened):
+    places = transport.listen_places([], [f"https://{host}:2380" for host in hosts])
+    assert places == [{"host": host, "port": 2380} for host in listened]
+
+
+@pytest.mark.parametrize(
+    ("binding", "host", "is_believed"),
+    [
+        (Binding.HOST, "127.0.0.1", True),
+        (Binding.HOST, "127.0.0.9", False),
+        (Binding.NAME, "127.0.0.9", True),
+    ],
+)
+async def test_only_a_peer_at_a_members_host_can_end_this_member(caller, binding, host, is_believed):
+    member = caller.member
+    member.told = Mock()
+    member.met_other_cluster = Mock()
+    member.transport._binding = binding
+    member.transport.set_members({2000: Member(2000, "m2", (f"https://{host}:2381",), ())})
+    hello = caller.hello | {"member_id": 3000}
+    await caller.say("m3", hello, KNOWN | {"verdict": Verdict.REMOVED})
+    await caller.say("m3", hello | {"cluster_id": CLUSTER + 1})
+    assert (member.told.called, member.met_other_cluster.called) == (is_believed, is_believed)
+
+
+@pytest.mark.parametrize(("listed", "logged"), [("m1", "m1"), ("", "m3")])
+async def test_a_peer_is_called_as_its_certificate_until_it_has_a_name(caller, caplog, listed, logged):
+    caplog.set_level("INFO")
+    members = caller.pair.members
+    caller.member.transport._binding = Binding.HOST
+    caller.member.transport.set_members(members | {1000: replace(members[1000], name=listed)})
+    await caller.say("m3", caller.hello, KNOWN)
+    assert [record.pairs["peer"] for record in caplog.records if "established" in record.msg] == [logged]
+
+
+@pytest.mark.parametrize("cluster_id", [CLUSTER, CLUSTER + 1])
+async def test_one_of_two_voters_in_another_cluster_outnumbers_a_member(tls, cluster_id):
+    pair = Pair(tls)
+    pair.high.changes = {"cluster_id": cluster_id}
+    await pair.start()
+    await pair.high.transport.stop()
+    await asyncio.sleep(1)
+    assert pair.low.transport.is_outnumbered is (cluster_id != CLUSTER)
+    pair.low.transport.set_members({})
+    assert not pair.low.transport.is_outnumbered
+    await pair.low.transport.stop()

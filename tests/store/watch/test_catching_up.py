@@ -204,3 +204,11 @@ def test_the_bound_in_bytes_does_not_divide_a_revision(bench, monkeypatch):
     bench.put(b"a")
     _, first = watch(bench, start=2).take()
     assert (first.revision, len(first.batch.events)) == (2, 3)
+
+
+def test_a_watcher_that_takes_fragments_gets_longer_responses(bench, monkeypatch):
+    monkeypatch.setattr(hub_module, "SYNC_BYTES", 1)
+    bench.put(b"a")
+    bench.hub.create(stream := bench.open(), ALL, 2, False, fragment=True)
+    _, first = stream.take()
+    assert (first.revision, len(first.batch.events)) == (3, 4)

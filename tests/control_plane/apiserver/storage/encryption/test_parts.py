@@ -428,3 +428,11 @@ async def test_a_recheck_ends_at_the_first_value_that_is_still_unreadable(monkey
     with suppress(TimeoutError):
         await asyncio.wait_for(store.keep_rechecking(), 1.5 * client._RECHECK_S)
     assert known.unreadable == {lost, later}
+
+
+def test_another_resource_in_plain_text_does_not_prevent_a_correction() -> None:
+    plain = [{"identity": None}]
+    rules = configuration((["events"], plain), (["*.*"], plain), (["secrets"], [aesgcm()]))["resources"]
+    printed = yaml.safe_load(masked_rules.refusal(rules).partition("\n")[2])
+    assert [rule["resources"] for rule in printed["resources"]] == [["events"], ["secrets"], ["*.*"]]
+    assert printed["resources"][0]["providers"] == plain
