@@ -297,6 +297,8 @@ def test_the_unit_of_an_ordinary_user(sim, first, monkeypatch, fails):
     calls = []
     scope.SYSTEMD_BOOTED.mkdir()
     monkeypatch.setenv("XDG_CONFIG_HOME", str(sim.directory))
+    for name in autostart.PRIVATE_VARIABLES:
+        monkeypatch.delenv(name, raising=False)
     monkeypatch.setattr(autostart, "os", SimpleNamespace(geteuid=lambda: 1000, environ=os.environ))
     monkeypatch.setattr(subprocess, "run", run)
     message = re.sub(r"-\w{8}\.", "-….", sim.plain(autostart.enable(sim.home)))
@@ -308,6 +310,7 @@ def test_the_unit_of_an_ordinary_user(sim, first, monkeypatch, fails):
         )
     else:
         assert message.startswith("TMP/systemd/user/balsa-node-….service starts the node at your login")
+        assert not autostart._private_file_path(sim.home).exists()
         autostart.disable(sim.home)
         assert (calls, names_in(units)) == (["systemctl --user enable", "systemctl --user disable"], [])
 

@@ -238,3 +238,21 @@ async def test_a_broken_archive_is_no_root_file_system(store: Store, tmp_path: P
     (file := tmp_path / "image.tar").write_bytes(data)
     with pytest.raises(ImagesError, match=archive.NO_ARCHIVE):
         await archive.load(store, file, name="root:1")
+
+
+async def test_a_root_file_system_may_end_with_a_link_or_without_padding(
+    store: Store, tmp_path: Path
+) -> None:
+    link = tarfile.TarInfo("sh")
+    link.type = tarfile.SYMTYPE
+    link.linkname = "shell"
+    (file := tmp_path / "root.tar").write_bytes(tar({"shell": b"s" * 512})[:1024] + link.tobuf())
+    await archive.load(store, file, name="root:1")
+    (unpacked,) = store.find("docker.io/library/root:1").layers
+    assert Path(unpacked, "sh").read_bytes() == b"s" * 512
+
+
+async def test_an_engines_archive_is_never_a_root_file_system(store: Store, tmp_path: Path) -> None:
+    (file := tmp_path / "root.tar").write_bytes(tar({"shell": b"s"}))
+    with pytest.raises(ImagesError, match=archive.NO_ARCHIVE):
+        await archive.load(store, file, name="root:1", engine_id="built")

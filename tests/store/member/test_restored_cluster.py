@@ -290,3 +290,27 @@ async def test_a_start_with_a_taken_peer_port_changes_no_file(stopped: Cluster) 
         status, why = await member.ended()
     assert (status, "already in use" in why) == (1, True)
     assert files_of(member) == before
+
+
+def alone_at_another_url(member: Member) -> list[str]:
+    url = "https://127.0.0.1:2999"
+    return [f"--initial-cluster={member.name}={url}", f"--initial-advertise-peer-urls={url}"]
+
+
+async def test_a_member_that_was_restored_with_peers_does_not_start_alone(stopped: Cluster) -> None:
+    restore(stopped, member := stopped.members[1])
+    member.flags = alone_at_another_url(member)
+    await member.start()
+    assert "which has no member with the peer URLs" in (await member.ended())[1]
+
+
+async def test_the_initial_flags_count_only_for_the_first_start_after_a_restore(stopped: Cluster) -> None:
+    await restore_and_write(stopped, member := stopped.members[1])
+    await member.kill()
+    member.flags = alone_at_another_url(member)
+    await member.start()
+    async with stopped.client(member.url) as client:
+        await ready(client)
+        assert (await client.range(b"key")).kvs[0].value == b"new"
+    for member in stopped.members:
+        await member.kill()

@@ -267,3 +267,10 @@ def test_only_a_lazy_answer_leaves_its_values_unread(space, monkeypatch, read_si
     fill(store := MvccStore(LeaseTable(), space), 40)
     slices.finished(store.reading(RangeRequest(b"k", b"l"), is_lazy))
     assert (read_sizes == []) is is_lazy
+
+
+@pytest.mark.parametrize(("margin_bytes", "is_large"), [(0, True), (1, False)])
+def test_a_store_is_large_from_the_bound_on(monkeypatch, margin_bytes: int, is_large: bool) -> None:
+    fill(store := MvccStore(LeaseTable()), 3)
+    monkeypatch.setattr(scratch, "LARGE_STATE_BYTES", store.plain_bytes + margin_bytes)
+    assert store.is_large is is_large

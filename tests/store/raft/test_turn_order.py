@@ -16,7 +16,7 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 class Member:
     """A replica that notes its phases. Its syncs take `sync_s`, for which those in a thread leave the loop free."""
 
-    def __init__(self, monkeypatch):
+    def __init__(self, monkeypatch, failover=Failover.QUICK):
         self.phases = []
         self.failures = []
         self.timeout_s = 1.0
@@ -28,7 +28,7 @@ class Member:
         self.error = None
         self._disk_s = 0.0
         self.core = SimpleNamespace(is_leader=False)
-        config = SimpleNamespace(failover=Failover.QUICK, heartbeat_interval_s=0.125, election_timeout_s=1.0)
+        config = SimpleNamespace(failover=failover, heartbeat_interval_s=0.125, election_timeout_s=1.0)
         self.turns = Turns(self, config, now, lambda: None, self._fail)
         monkeypatch.setattr("balsa_store.raft.turns.time", SimpleNamespace(monotonic=lambda: self._disk_s))
         monkeypatch.setattr(asyncio.get_running_loop(), "run_in_executor", self._in_a_thread)
@@ -232,3 +232,21 @@ async def test_a_timer_that_is_near_is_kept(member, first_s, then_s):
         await member.turn()
     timers = [timer.when() for timer in asyncio.get_running_loop()._scheduled if not timer.cancelled()]
     assert timers == [pytest.approx(now() + first_s, abs=0.01)]
+
+
+async def test_with_the_failover_of_etcd_the_timeout_is_not_stretched(virtual_time, monkeypatch):
+    member = Member(monkeypatch, Failover.ETCD)
+    member.wake_at = now() - 0.5
+    await member.turn()
+    await asyncio.sleep(0.01)
+    member.turns.end()
+    assert member.timeout_s == 1
+
+
+async def test_a_stretch_is_logged_when_it_begins_grows_notably_and_ends(member, caplog, monkeypatch):
+    caplog.set_level("INFO")
+    monkeypatch.setattr("balsa_store.raft.turns.LOGGED_STRETCH_SHARE", 0.25)
+    for timeout_s in (1.125, 1.25, 2.0, 2.5, 1.125, 1.0):
+        member.turns._stretch = SimpleNamespace(timeout_s=timeout_s)
+        member.turns._apply_stretch()
+    assert [record.pairs["timeout_s"] for record in caplog.records] == [1.125, 2.0, 1.125, 1.0]

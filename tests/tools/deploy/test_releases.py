@@ -9,7 +9,7 @@ import pytest
 from balsa_launcher.cluster_file.description import Chart
 from balsa_launcher.errors import ClusterError
 from balsa_launcher.lifecycle.contents import objects, tools
-from balsa_tools.deploy import converge, helm
+from balsa_tools.deploy import converge, helm, helm_records
 from tests.tools.deploy.conftest import Killed
 from tests.tools.deploy.converge_support import claim, definition, job, settings, stateful_set
 from tests.tools.deploy.releases_support import noted
@@ -385,3 +385,24 @@ def test_a_stateful_set_that_has_lost_its_spec_is_refused_with_helm_3(project, h
     with pytest.raises(ClusterError, match="spec"):
         project.up(project.chart(project.make("StatefulSet", "db", "apps/v1")))
     assert project.uid(helm_3_database) == uid
+
+
+def test_a_new_build_adds_a_revision_without_an_upgrade(project, monkeypatch):
+    monkeypatch.setattr(helm_records, "add_revision", add_revision := Mock())
+    project.up(chart := project.chart(workload := stateful_set(project, "whenDeleted")))
+    project.builds = {"docker.io/library/a:latest": "sha256:" + "1" * 64}
+    assert project.up(chart) == ["statefulset/db updated", "chart db updated"]
+    (container,) = project.objects.find(workload)["spec"]["template"]["spec"]["containers"]
+    assert (container["image"], add_revision.call_count) == ("a:latest-balsa-111111111111", 1)
+
+
+def test_a_deleted_workload_is_restored_and_not_updated(project):
+    project.up(chart := project.chart(workload := stateful_set(project, "whenScaled")))
+    project.objects.delete(workload)
+    assert project.up(chart) == ["statefulset/db restored", *UNCHANGED]
+
+
+def test_a_failed_release_of_the_same_chart_is_upgraded(project):
+    project.up(chart := project.chart(settings(project)))
+    project.helm.releases["db"][-1]["info"]["status"] = "failed"
+    assert project.up(chart) == UPGRADED

@@ -293,3 +293,13 @@ def test_volumes_in_a_closed_directory_are_not_left_out(tmp_path: Path, closed: 
     (tmp_path / closed).mkdir(0, parents=True)
     with obeying_modes(), pytest.raises(PermissionError):
         save._directories(Home(tmp_path))
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_a_volume_in_the_folder_for_claims_is_left_out_only_if_its_data_is_gone(running, tmp_path, has_data):
+    (link := running.home.root / "nodes/node-1/local-volumes/a").parent.mkdir(parents=True)
+    (link.parents[1] / "claims-folder").symlink_to(tmp_path)
+    link.symlink_to("../claims-folder/a_shop_db")
+    if has_data:
+        (tmp_path / "a_shop_db").mkdir()
+    assert running.save()[0].left_out == ([] if has_data else [f"the data behind the symbolic links {link}"])
