@@ -270,6 +270,8 @@ async def test_the_allowed_names_also_restrict_whom_a_member_asks_but_not_the_cl
         with pytest.raises(OSError, match="'m2' is not in --peer-cert-allowed-cn"):
             await who_is_there([URLS["m2"]], dialling)
         assert main.join_context(args, dialling).sslobject_class is ssl.SSLObject
+        args = flags.parser().parse([*first.argv, *first.flags, "--peer-cert-allowed-hostname=127.0.0.3"])
+        assert main.join_context(args, dialling).sslobject_class is ssl.SSLObject
 
 
 def test_an_intermediate_for_clients_issues_no_member(site):
