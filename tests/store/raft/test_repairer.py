@@ -321,3 +321,8 @@ def test_a_damaged_snapshot_commits_only_the_log_that_it_was_taken_of(terms, com
     member.disk.corrupt(writer.path, member.disk.size(writer.path) - 1)
     assert member.damage().attempt(*log_of(*terms))
     assert member.finish()[2] == commit
+
+
+def test_a_member_without_a_snapshot_offers_none():
+    reply = answers.download({"snapshot": 0, "offset": 0}, 1, None, None)
+    assert (reply["snapshot"], reply["data"]) == (0, b"")
