@@ -406,3 +406,14 @@ def test_a_failed_release_of_the_same_chart_is_upgraded(project):
     project.up(chart := project.chart(settings(project)))
     project.helm.releases["db"][-1]["info"]["status"] = "failed"
     assert project.up(chart) == UPGRADED
+
+
+def test_a_rebuild_leaves_out_only_the_jobs_that_were_deleted(project):
+    waited_for = []
+    project.up(*(listed := (job(project, "a"), settings(project))))
+    project.works = lambda made: waited_for.append({obj["kind"] for obj in made}) or True
+    project.up(*listed, is_rebuild=True)
+    for obj in listed:
+        project.objects.delete(obj)
+    project.up(*listed, is_rebuild=True)
+    assert waited_for == [{"Job", "ConfigMap"}, {"ConfigMap"}]
