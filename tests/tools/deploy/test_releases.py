@@ -414,6 +414,6 @@ def test_a_rebuild_leaves_out_only_the_jobs_that_were_deleted(project):
     project.works = lambda made: waited_for.append({obj["kind"] for obj in made}) or True
     project.up(*listed, is_rebuild=True)
     for obj in listed:
-        project.objects.delete(obj)
+        project.objects.delete(obj, "Background")
     project.up(*listed, is_rebuild=True)
     assert waited_for == [{"Job", "ConfigMap"}, {"ConfigMap"}]
