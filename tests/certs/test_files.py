@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from balsa_certs.files import PUBLIC_MODE, remove_abandoned, stop_inheritance, write_atomic
+from balsa_certs.files import PUBLIC_MODE, keep_as_previous, remove_abandoned, stop_inheritance, write_atomic
 from balsa_node import linux
 
 
@@ -80,3 +80,11 @@ def test_an_error_names_the_file_that_is_in_the_way(tmp_path: Path) -> None:
     with pytest.raises(IsADirectoryError) as failed:
         write_atomic(tmp_path / "key", b"x")
     assert failed.value.filename == str(draft)
+
+
+def test_a_previous_file_is_never_replaced(tmp_path: Path) -> None:
+    for text in ("first", "second"):
+        (tmp_path / "shop.txt").write_text(text)
+        keep_as_previous(tmp_path / "shop.txt")
+    kept = {path.name: path.read_text() for path in tmp_path.iterdir()}
+    assert kept == {"shop.previous.txt": "first", "shop.previous-2.txt": "second"}

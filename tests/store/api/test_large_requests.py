@@ -4,6 +4,7 @@ import asyncio
 import json
 from base64 import b64decode
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 from aetcd.rpc import rpc_pb2 as pb
@@ -274,3 +275,10 @@ def test_no_slice_of_the_end_of_a_lease_walks_all_its_keys(machine) -> None:
     assert keys.walked <= slices.SLICE_KEYS
     finished(work)
     assert len(machine.store.index) == 0
+
+
+def test_a_request_that_is_refused_in_a_later_slice_is_timed_as_a_failure(machine) -> None:
+    machine.apply_times = Mock()
+    put = kv.RequestOp(request_put=kv.PutRequest(b"absent", ignore_value=True))
+    machine.apply(2, encoded(kv.TxnRequest([kv.Compare("GREATER", **ALL)], [put])))
+    assert [call.args[:2] for call in machine.apply_times.observe.call_args_list] == [(kv.TxnRequest, False)]
