@@ -20,6 +20,7 @@ from tests.support.tables import text
 pytestmark = pytest.mark.costly
 
 ETCD = "--etcd-servers http://127.0.0.1:1,http://127.0.0.1:2"
+MOVE_AND_COMPACT = f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m"
 OBJECTS = {f"/registry/pods/default/{number}": str(number) for number in range(5)}
 ETCDCTL = 'env -i PATH="$PATH" etcdctl --endpoints=http://127.0.0.1:1,http://127.0.0.1:2'
 
@@ -178,10 +179,9 @@ def test_an_earlier_copy_of_the_state_does_not_overwrite_the_etcd(sim, stores):
 @pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize("has_record", [True, False])
 def test_a_second_move_does_not_bring_old_values_back(sim, stores, is_running, has_record):
-    move = f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m"
     sim.up(f"{SMALL} --nodes 0")
     stores.own.put({"balance": "100", "revoked": "yes", "same": "1"})
-    assert "also moved 3 own keys" in sim.balsa(move)
+    assert "also moved 3 own keys" in sim.balsa(MOVE_AND_COMPACT)
     sim.balsa("up --move-data --reset etcd-servers")
     stores.own.put({"balance": "5"})
     stores.own.store.delete_keys([b"revoked"])
@@ -191,13 +191,13 @@ def test_a_second_move_does_not_bring_old_values_back(sim, stores, is_running, h
     if not is_running:
         sim.balsa("down")
     before = stores.etcd.values()
-    output = sim.balsa(move)
+    output = sim.balsa(MOVE_AND_COMPACT)
     assert "another value or lease: balance, and 1 key that you have deleted since a move: revoked." in output
     assert stores.etcd.values() == before
     assert not sim.spec.etcd_servers
     assert sim.home.is_running() == is_running
     stores.etcd.store.delete_keys([b"balance", b"revoked"])
-    assert "also moved 2 own keys" in sim.balsa(move)
+    assert "also moved 2 own keys" in sim.balsa(MOVE_AND_COMPACT)
     assert stores.etcd.values()["balance"] == "5"
 
 
@@ -210,24 +210,23 @@ def test_a_first_move_does_not_hide_an_own_value(sim, stores):
 
 @pytest.mark.parametrize(("has_record", "named"), [(True, "revoked."), (False, "revoked, theirs.")])
 def test_a_move_knows_deleted_keys_if_no_own_key_is_left(sim, stores, has_record, named):
-    move = f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m"
     sim.up(f"{SMALL} --nodes 0")
     stores.own.put({"revoked": "yes"})
-    sim.balsa(move)
+    sim.balsa(MOVE_AND_COMPACT)
     stores.own.store.delete_keys([b"revoked"])
     stores.etcd.store.delete_keys([b"revoked"])
     sim.balsa("up --move-data --reset etcd-servers")
-    mark = "/registry.balsa_owner"
-    stores.etcd.put({"revoked": "yes", "theirs": "old"} | {mark: f"{sim.spec.token} {sim.home.root}"})
+    stores.etcd.put({"revoked": "yes", "theirs": "old"})
+    stores.etcd.put({"/registry.balsa_owner": f"{sim.spec.token} {sim.home.root}"})
     if not has_record:
         sim.home.moved_keys.unlink()
-    assert f"deleted since a move: {named} Your" in sim.balsa(move)
+    assert f"deleted since a move: {named} Your" in sim.balsa(MOVE_AND_COMPACT)
 
 
 def test_the_mark_of_another_cluster_does_not_count_as_a_move(sim, stores):
     sim.up(f"{SMALL} --nodes 0")
     stores.etcd.put({"theirs": "old", "/registry.balsa_owner": "token /other"})
-    output = sim.balsa(f"up --move-data {ETCD} --flag apiserver=--etcd-compaction-interval=5m")
+    output = sim.balsa(MOVE_AND_COMPACT)
     assert "/other" in output
     assert "deleted since" not in output
 

@@ -204,8 +204,9 @@ def test_logins_in_a_variable_are_used_but_never_quoted(tmp_path: Path) -> None:
         return credentials.of_user("r.test", True, {"HOME": str(tmp_path), "DOCKER_AUTH_CONFIG": text})
 
     assert credentials.lookup(documents(json.dumps({"auths": {"r.test": ENTRY}})), "r.test/a") == [KNOWN]
-    (trouble,) = credentials.troubles(documents('{"auths": planted'))
-    assert trouble == "DOCKER_AUTH_CONFIG was skipped, because it is not a JSON object"
+    for text in ('{"auths": planted', "[]"):
+        (trouble,) = credentials.troubles(documents(text))
+        assert trouble == "DOCKER_AUTH_CONFIG was skipped, because it is not a JSON object"
 
 
 def test_a_registry_token_is_read_and_has_a_fingerprint_of_its_own() -> None:
@@ -237,10 +238,3 @@ def test_a_node_uses_the_first_login_file_that_can_be_read(tmp_path: Path) -> No
     (tmp_path / ".dockercfg").write_text(json.dumps({"r.test": ENTRY}))
     documents = credentials.of_node(NodeView({"/var/lib/kubelet": str(tmp_path)}))
     assert credentials.lookup(documents, "r.test/a") == [KNOWN]
-
-
-def test_logins_in_a_variable_have_to_be_an_object(tmp_path: Path) -> None:
-    documents = credentials.of_user("r.test", False, {"HOME": str(tmp_path), "DOCKER_AUTH_CONFIG": "[]"})
-    assert credentials.troubles(documents) == [
-        "DOCKER_AUTH_CONFIG was skipped, because it is not a JSON object"
-    ]

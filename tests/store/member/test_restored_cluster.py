@@ -312,5 +312,3 @@ async def test_the_initial_flags_count_only_for_the_first_start_after_a_restore(
     async with stopped.client(member.url) as client:
         await ready(client)
         assert (await client.range(b"key")).kvs[0].value == b"new"
-    for member in stopped.members:
-        await member.kill()
