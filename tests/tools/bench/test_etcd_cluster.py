@@ -2,6 +2,7 @@
 
 import shutil
 import signal
+import sys
 from pathlib import Path
 
 import pytest
@@ -86,6 +87,12 @@ def test_a_missing_or_wrong_program_is_a_usage_error(etcd, monkeypatch):
         etcd_cluster.find_program()
     monkeypatch.setattr(shutil, "which", lambda _: None)
     with pytest.raises(BadUsage, match="not on the PATH"):
+        etcd_cluster.find_program()
+
+
+def test_a_link_to_balsa_is_not_taken_for_etcd(etcd):
+    etcd.install(f'exec {sys.executable} -P -m balsa_cluster store "$@"')
+    with pytest.raises(BadUsage, match="is Balsa's store under the name etcd"):
         etcd_cluster.find_program()
 
 

@@ -81,6 +81,11 @@ def find_program(name: str = "etcd") -> Program:
     path = str(Path(found).absolute())
     if (version := _VERSION.search(answer := ask(path, "--version"))) is None:
         raise BadUsage(f"`{path} --version` does not print a version of etcd. {_HOW_TO_INSTALL}")
+    if "Balsa" in answer:
+        raise BadUsage(
+            f"{path} is Balsa's store under the name etcd, so there is nothing to compare. "
+            "Put the directory of the real etcd first on the PATH."
+        )
     commit = _COMMIT.search(answer)
     return Program(path, version[1], _HTTP_FLAG in ask(path, "--help"), commit and commit[1])
 
