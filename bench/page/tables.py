@@ -34,10 +34,8 @@ SECTIONS = {  # of the page, by their first block
 _PEER_WAITS = re.compile(r"delete .*namespace|watches that catch up")
 _SIDES = (OURS, "kubernetes")
 _GROUPS = ("pods", "others", "requests")
-# The parts that fill each block, unless it is one of the loads.
+# The blocks that several parts fill. Every other block has the name of its part.
 _FILLED_BY = {
-    **{name: (name,) for name in ("durability", "faults")},
-    **{name: (name,) for name in ("store", "store-loads", "store-whole")},
     "handover": ("handover", "handover-large"),
     "cluster": ("start", "commands", "real-pods", "envtest"),
     "network": ("dns", "services", "egress", "ingress"),
@@ -75,7 +73,7 @@ def blocks(saved: Saved) -> dict[str, str]:
 def blocks_of(parts: Collection[str], saved: Saved, page: str = "") -> dict[str, str | None]:
     """Return the blocks that these parts fill, and None for the others, which keep their origin in `page`."""
     found = {
-        name: text if any(part in parts for part in _FILLED_BY.get(name, _GROUPS)) else None
+        name: text if any(part in parts for part in _FILLED_BY.get(name, (name,))) else None
         for name, text in blocks(saved).items()
     }
     measured = {section: origins.of(saved["stamp"]) for name, section in SECTIONS.items() if found[name]}

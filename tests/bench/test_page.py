@@ -78,7 +78,7 @@ def test_a_fixed_wait_of_kubernetes_and_the_start_count_in_no_headline() -> None
     others = [round_ for name, s in loads.items() for round_ in rounds(name, "seconds", (1, s))]
     requests = rounds(medians.START_TITLE, "seconds", (1, 70))
     saved = {"stamp": STAMP, "rounds": {"others": others, "requests": requests}, "drivers": {}}
-    page = markers.rewrite(EMPTY, tables.blocks_of(["others", "requests"], saved))
+    page = markers.rewrite(EMPTY, tables.blocks_of(["pods", "others", "requests"], saved))
     assert "| delete an empty namespace | 1.0 / 50.0 |" in page
     assert "| 3.0 × | 0.50 to 9.0 × | 1 of 3 |" in summary.figures(page)
 
@@ -217,3 +217,9 @@ def test_rounds_of_some_loads_do_not_count_for_the_others() -> None:
     saved = {"rounds": {"others": taken}, "drivers": {}}
     assert run.steps(["others"], saved, 2, {"others": ["secrets"]}) == []
     assert run.steps(["others"], saved, 2, {"others": ["gc", "secrets"]}) == ["others"]
+
+
+def test_a_group_of_loads_that_was_not_selected_keeps_its_table():
+    saved = {"stamp": STAMP, "rounds": {}, "drivers": {}}
+    found = tables.blocks_of(["others"], saved)
+    assert [name for name, text in found.items() if text] == ["others", "stamp"]
