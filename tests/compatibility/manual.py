@@ -19,7 +19,7 @@ import yaml
 
 from tests.compatibility.release import ROOT
 
-COMMIT = "e36878bf"
+COMMIT = "76bc71aa5"
 SESSIONS = sorted(Path(__file__).with_name("sessions").glob("*.sh"))
 _PAGES = ("README.md", "docs/README.md", "docs/tutorial", "docs/guides", "docs/reference")
 _FENCED = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)

@@ -2,31 +2,41 @@
 # The `balsa` command lines in them have to parse.
 installs or uninstalls:
   - README:9
-  - guides/installation:27
-  - guides/installation:116
-  - guides/store-client:11
-  - guides/testing:10
-  - reference/nodes:31
-needs Docker: [guides/container:12, guides/container:21, guides/from-kind:6, reference/images:8]
-needs a registry for its base image: [tutorial/application:300, guides/building:14]
-needs a CI runner: [guides/ci:18, guides/ci:82]
+  - guides/installation:29
+  - guides/installation:162
+  - guides/testing:26
+  - reference/nodes:27
+needs Docker: [guides/installation:88, guides/installation:97, guides/from-kind:6, reference/images:8]
+needs a registry for its image:
+  - guides/building:21
+  - guides/building:42
+  - guides/building:61
+  - guides/building:69
+  - reference/networking:131
+needs a running containerd: [reference/nodes:36]
+needs a CI runner: [guides/testing:165, guides/testing:232]
 needs another machine:
-  - guides/existing-etcd:6
-  - guides/existing-etcd:63
-  - guides/existing-etcd:69
-  - guides/existing-etcd:152
-  - guides/existing-etcd:165
-  - guides/high-availability:16
-  - guides/high-availability:24
-  - guides/several-machines:12
-  - guides/several-machines:48
-  - guides/store-shell:127
-is too large for a test, which runs it smaller: [guides/benchmarking:248, guides/chaos:54, guides/chaos:60]
+  - guides/other-components:12
+  - guides/other-components:66
+  - guides/other-components:97
+  - guides/several-machines:109
+  - guides/several-machines:117
+  - guides/several-machines:13
+  - guides/several-machines:49
+  - guides/using-the-store:105
+is too large for a test, which runs it smaller: [guides/benchmarking:248, guides/chaos:61, guides/chaos:67]
+takes minutes, and the tests of the examples run its program:
+  - README:131
+  - guides/testing-an-etcd-client:12
+  - guides/testing-an-etcd-client:75
+  - guides/testing-an-etcd-client:104
+takes over a minute, and a session runs another search: [guides/benchmarking:81]
 has no complete command, manifest or program:
-  - guides/chaos:138
-  - guides/cluster-file:195
+  - guides/chaos:88
   - guides/leader-election:35
   - guides/leader-election:62
-  - reference/images:111
-  - reference/images:119
+  - guides/testing-an-etcd-client:65
+  - reference/images:101
+  - reference/images:109
+  - reference/images:208
   - tutorial/application:15

@@ -22,6 +22,7 @@ RELEASES = {
     "a7c41522": "0.7.0",
     "e36878bf": "0.8.0",
     "0c35aba11": "0.9.0",
+    "76bc71aa5": "0.10.0",
 }
 """Every released commit, with its version. What they stored opens."""
 FIRST, SECOND, THIRD, *_, LAST = RELEASES

@@ -1,12 +1,12 @@
 cd examples/leader-election
-upgrade_step 'A container whose image cannot be pulled now waits.'
-example guides/leader-election:11 'balsa up' "balsa up --pull=off $SMALL"
+example guides/leader-election:11 'balsa up' "balsa up $SMALL"
 example guides/leader-election:43
 # The pause hits the leader between its check and its write only most of the time.
 printed 'replay: '
 example guides/leader-election:69
 
-block guides/store-from-pods:22 | kubectl apply -f -
-example guides/store-from-pods:8
+block guides/using-the-store:130 | kubectl apply -f -
+balsa up --store-for-pods
 eval "$(balsa env)"
-example guides/store-from-pods:97
+etcdctl role grant-permission balsa-pods readwrite /app/ --prefix
+etcdctl role revoke-permission balsa-pods '' --from-key

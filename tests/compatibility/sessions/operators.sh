@@ -24,9 +24,9 @@ END
 operator Shop
 cp handlers.py shop.py
 echo '{"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "db"}}' >shop.yaml
-invariants=$(block guides/operators:79 'PersistentVolumeClaim/data-*' 'Shop/d*' StatefulSet Shop | tr '\n' ' ')
+invariants=$(block guides/operators:86 'PersistentVolumeClaim/data-*' 'Shop/d*' StatefulSet Shop | tr '\n' ' ')
 example guides/operators:6 '--scenario shop.yaml' "--scenario shop.yaml --only kill@1 $invariants"
-{ echo 'import pytest'; block guides/operators:101 'budget="5m"' 'budget="5m", only="kill@1"'; } >test_shop.py
+{ echo 'import pytest'; block guides/operators:108 'budget="5m"' 'budget="5m", only="kill@1"'; } >test_shop.py
 python -m pytest -q test_shop.py
 
 operator Widget
@@ -34,12 +34,12 @@ mkdir deploy
 mv crd.yaml deploy/
 echo '{apiVersion: example.com/v1, kind: Widget, metadata: {name: w1}}' >examples/widget.yaml
 kubectl create deployment web --image=balsa.internal/host --dry-run=client -o yaml -- sleep 3600 >deploy.yaml
-block guides/testing:43 >test_widgets.py
+block guides/testing:63 >test_widgets.py
 {
   echo 'import pytest'
   echo '@pytest.fixture(autouse=True)'
   echo 'def web(balsa_cluster): balsa_cluster.apply("deploy.yaml")'
-  block guides/testing:74
+  block guides/testing:98
 } >test_with_faults.py
 python -m pytest -q test_widgets.py test_with_faults.py
-block guides/testing:90 | python -
+block guides/testing:118 | python -

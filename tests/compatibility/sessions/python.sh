@@ -1,5 +1,5 @@
 balsa up --store-only --stores 1
-block guides/store-client:19 >client.py
+block reference/python-client:12 >client.py
 [ "$(python client.py)" = 1 ]
 block reference/test-kit:6 | python -
 python - <<END
@@ -7,13 +7,13 @@ import asyncio
 from balsa_cluster.store import Compare, Put, connect
 
 async def count(store):
-$(block guides/store-client:99 | sed 's/^/    /')
+$(block reference/python-client:81 | sed 's/^/    /')
 
 async def watch(store, print):
-$(block guides/store-client:122 | sed 's/^/    /')
+$(block reference/python-client:93 | sed 's/^/    /')
 
 async def report(store, text, upload):
-$(block guides/store-client:152 | sed 's/^/    /')
+$(block reference/python-client:126 | sed 's/^/    /')
 
 async def main():
     async with connect() as store:
@@ -32,6 +32,5 @@ asyncio.run(main())
 END
 balsa down --delete
 
-block guides/testing:17 >test_objects.py
-block reference/test-kit:132 >test_store.py
-python -m pytest -q test_objects.py test_store.py
+block guides/testing:36 >test_objects.py
+python -m pytest -q test_objects.py

@@ -1,12 +1,16 @@
-example README:20 'make up' 'balsa up'
+example README:43 'make up' 'balsa up'
 printed '^hello$|^OK$'
-example README:38
+example README:70
 printed '^hello$'
-example README:50
-example README:61
-example README:78 '--seconds 5' '--seconds 0.3'
+example README:83
+printed '"hello" -> "hello again"'
+example README:97
+example README:114 '--seconds 5' '--seconds 0.3'
 printed '^ +5 +16 '
 
-upgrade_step 'A container whose image cannot be pulled now waits.'
-example README:104 'balsa up' 'balsa up --pull=off'
+example README:150
 printed 'successfully rolled out'
+balsa down --delete
+
+example README:59
+curl -fsS http://127.0.0.1:2379/health

@@ -9,18 +9,18 @@ echo 'FROM scratch AS run' | tee web/Dockerfile >web/Dockerfile.dev
 echo '{apiVersion: v2, name: postgres, version: 1.0.0}' >charts/postgres/Chart.yaml
 touch dev.yaml build/shop.tar ~/.npmrc
 export NPM_TOKEN=token
-block guides/building:6 | described
-block guides/building:23 | described
+block guides/building:11 | described
+block guides/building:94 | described
 block guides/cluster-file:6 | described
-block guides/cluster-file:105 | described
-block guides/cluster-file:139 | described
-block guides/cluster-file:159 | described
+block guides/cluster-file:56 | described
+block guides/cluster-file:80 | described
+block guides/cluster-file:99 | described
 
 example reference/configuration:10
-example reference/configuration:106
+example reference/configuration:96
 kubectl --kubeconfig .balsa/kubeconfig get nodes
 eventually '"verb"' cat audit.log
-example guides/saved-clusters:9
+example guides/clusters:67
 balsa down --delete --name copy
 example reference/configuration:22
 example reference/nodes:11
@@ -30,13 +30,13 @@ for name in kube-scheduler kube-apiserver kube-controller-manager; do
   program $name 'for flag; do [[ $flag != *=/* ]] || test -s "${flag#*=}"; done'
 done
 (
-  example guides/exchange-parts:11
-  example guides/exchange-parts:20
-  example guides/exchange-parts:36
-  example guides/exchange-parts:64
-  example guides/exchange-parts:93 'balsa node' 'fails balsa node'
+  example guides/other-components:116
+  example guides/other-components:125
+  example guides/other-components:137
+  example guides/other-components:158
+  example guides/other-components:187 'balsa node' 'fails balsa node'
   printed FILE
 )
 balsa down --delete
-(example guides/building:118 '--registry' "--registry $SMALL")
-example guides/clusters:5 'balsa up' "balsa up $SMALL"
+(example guides/building:149 '--registry' "--registry $SMALL")
+example guides/clusters:10 'balsa up' "balsa up $SMALL" 'balsa ls' 'balsa status --name shop; balsa ls'

@@ -1,39 +1,57 @@
-example guides/store-instead-of-etcd:8
-example guides/store-shell:12
+example guides/using-the-store:13
+example guides/using-the-store:46
 printed '^hello$'
-example guides/store-shell:24 076abd4bd73eb513 "$(balsa store lease grant 60 | cut -d' ' -f2)"
-example guides/store-shell:39
+balsa store put session active --lease "$(balsa store lease grant 60 | cut -d' ' -f2)"
+example guides/using-the-store:57
 printed SUCCESS
-example guides/store-shell:53 'balsa store' 'timeout 2 balsa store' '--prefix greet' '--prefix greet || [ $? = 124 ]'
+timeout 2 balsa store watch --prefix greet || [ $? = 124 ]
 program backup.sh 'echo saved'
 cp .venv/bin/backup.sh .
-example guides/store-shell:66
+example guides/using-the-store:76
 printed saved
-example guides/store-shell:95
+balsa store move-leader store-2
 balsa store move-leader store-1
-example guides/store-shell:104
-printed '^hello$'
+balsa store put greeting hello
+eventually '^hello$' balsa store get greeting --member store-3 --consistency s
+balsa chaos inject partition store-3 for=30s
+balsa store put greeting goodbye
+balsa store get greeting --member store-3 --consistency s | grep -x hello
 balsa chaos heal
-example guides/store-shell:117 5000 3
-example guides/store-recovery:333
-example guides/store-recovery:342
-example guides/store-recovery:350
+example guides/using-the-store:95 5000 3
+etcdctl put app/counter 54
+example guides/inspecting-requests:20
+printed 'Put +"54"'
+etcdctl watch app/counter &
+eventually 'etcdctl \(pid' example guides/inspecting-requests:33
+kill $!
+example guides/inspecting-requests:43 jobsvc etcdctl
+printed 'etcdctl \(pid'
+example reference/faults:98
+balsa chaos heal
+example guides/monitoring:57
+printed '"term"'
+balsa store del --prefix logs/
+example guides/store-recovery:276
+balsa store alarm disarm
 
 etcdctl role add shop
-example guides/existing-etcd:40
+example guides/other-components:40
 etcdctl put /spare.balsa_owner someone
-example guides/existing-etcd:159
-example guides/existing-etcd:171
+example guides/other-components:97 'balsa up' '# balsa up' 'balsa down' '# balsa down'
 
-example guides/restarts:86 'balsa store put greeting goodbye' 'fails balsa store put greeting goodbye'
+example guides/restarts:54 'balsa store put greeting goodbye' 'fails balsa store put greeting goodbye'
 balsa up
-example reference/store:141
+example reference/store:129
 printed 'Authentication Enabled'
 balsa down --delete
 unset "${!ETCDCTL_@}" "${!BALSA_H@}"
 
-example guides/store-instead-of-etcd:29
-example guides/store-shell:127 'balsa store get greeting --endpoints https' '# https'
+example guides/using-the-store:31
+example guides/using-the-store:105 'balsa store get greeting --endpoints https' '# https'
 balsa down --delete
-example guides/store-instead-of-etcd:107
+example guides/using-the-store:211
 printed 'balsa store --name=m1'
+
+# The project's `balsa` is a wrapper, which would hide the name of the link.
+example guides/using-the-store:190 'command -v balsa' "python -c 'import sys; print(sys.prefix + \"/bin/balsa\")'"
+~/.local/bin/etcd --version | grep '^etcd Version'

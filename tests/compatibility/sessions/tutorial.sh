@@ -1,22 +1,21 @@
-upgrade_step 'A container whose image cannot be pulled now waits.'
-example tutorial/application:22 'balsa up' 'balsa up --pull=off --apiservers 1 --schedulers 1 --controller-managers 1'
+example tutorial/application:22 'balsa up' 'balsa up --apiservers 1 --schedulers 1 --controller-managers 1'
 example tutorial/application:44
 printed '\["tea"\]'
 example tutorial/application:58
 example tutorial/application:73
-example tutorial/application:99
-example tutorial/application:116
-example tutorial/application:134
+example tutorial/application:103
+example tutorial/application:120
+example tutorial/application:138
 printed 'workers/ann'
-eventually 'already expired' example tutorial/application:147 'sleep 12' ''
-example tutorial/application:166
-example tutorial/application:192
-eventually 'the cluster has problems' example tutorial/application:199
-example tutorial/application:221
+eventually 'already expired' example tutorial/application:151 'sleep 12' ''
+example tutorial/application:169
+example tutorial/application:196
+eventually 'the cluster has problems' example tutorial/application:203
+example tutorial/application:225
 printed 'spec.replicas: 3 → 5'
-example tutorial/application:237
+example tutorial/application:241
 printed 'shop +5/5'
-example tutorial/application:251
-eventually '\["tea"\]' example tutorial/application:269
-example tutorial/application:281
+example tutorial/application:255
+eventually '\["tea"\]' example tutorial/application:273
+example tutorial/application:285
 printed 'deleted the cluster'

@@ -1,9 +1,8 @@
-upgrade_step 'A container whose image cannot be pulled now waits.'
-example guides/ingress:6 'balsa up' 'balsa up --pull=off --apiservers 1 --schedulers 1 --controller-managers 1 --nodes 1'
+example guides/ingress:6 'balsa up' 'balsa up --apiservers 1 --schedulers 1 --controller-managers 1 --nodes 1'
 printed 'Directory listing'
 example guides/ingress:28
 example guides/ingress:38
-example guides/ingress:68
+example guides/ingress:63
 for kind in Gateway HTTPRoute; do
   kubectl apply -f - <<END
 apiVersion: apiextensions.k8s.io/v1
@@ -20,17 +19,17 @@ spec:
 END
 done
 kubectl wait --for=condition=Established crd --all
-example guides/ingress:117
+example guides/ingress:103
 kubectl delete service/web
 example reference/networking:28
-example reference/networking:68
+example reference/networking:62
 eventually 'apiserver_' example guides/monitoring:8
-example reference/compatibility:61
+kubectl get events -A --field-selector reason=DiffersFromKubernetes
 kubectl delete service/web deployment/web
 
-example tutorial/overview:24 'curl ' 'curl --retry 20 --retry-delay 1 --retry-all-errors '
+example guides/installation:51 'curl ' 'curl --retry 20 --retry-delay 1 --retry-all-errors '
 printed 'Directory listing'
-example tutorial/overview:45
+example guides/installation:66
 printed 'has all its 6 pods available'
 
 kubectl get deployment web -o yaml | grep -v resourceVersion >web.yaml
@@ -41,35 +40,40 @@ example guides/time-travel:8 -10m -1s 14:05:30 "$now" -1h -1s
 kubectl scale deployment web --replicas=2
 kubectl create namespace shop
 kubectl create configmap settings -n shop
-example guides/time-travel:40 -10m "$now"
-example guides/time-travel:62 'balsa history pod/web-1 --follow' "timeout 3 balsa history pod/$pod --follow || [ \$? = 124 ]"
+example guides/time-travel:28 -10m "$now"
+example guides/time-travel:44 'balsa history pod/web-1 --follow' "timeout 3 balsa history pod/$pod --follow || [ \$? = 124 ]"
 balsa store snapshot save backup.db
-example guides/time-travel:91
+example guides/time-travel:75
 printed web-
 kubectl rollout status deployment/web
 pod=$(kubectl get pods -l app=web -o jsonpath='{.items[0].metadata.name}')
-example guides/troubleshooting:47 14:05:30 "$now" \
+example guides/troubleshooting:44 14:05:30 "$now" \
   'balsa logs web-7d4b9 scheduler-1 -f' "timeout 3 balsa logs $pod scheduler-1 -f || [ \$? = 124 ]"
 example guides/troubleshooting:6 'balsa why ' 'balsa why || [ $? = 1 ] '
 example reference/machines:6
-kubectl create deployment shop --image=shop -- sh -c 'echo cannot find DB_URL; exit 3'
+kubectl create deployment shop --image=balsa.internal/host -- sh -c 'echo cannot find DB_URL; exit 3'
 eventually 'cannot find DB_URL' example guides/troubleshooting:16
 kubectl delete deployment shop
 
+mkdir volumes
+example reference/volumes:67
 block reference/volumes:19 | kubectl apply -f -
 kubectl apply -f - <<END
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: copy}
-$(block reference/volumes:79)
+$(block reference/volumes:55)
   accessModes: [ReadWriteOnce]
   resources: {requests: {storage: 1Mi}}
 END
-example reference/images:169
-example guides/several-machines:26
+example reference/images:171
+eventually '^hello$' kubectl logs hello
+mkdir build
+example reference/images:194
+example guides/several-machines:27
 kubectl --kubeconfig alice.yaml get pods
 kubectl create deployment coredns -n kube-system --image=coredns --replicas=0 || true
 kubectl create configmap coredns -n kube-system || true
-example reference/networking:117
+example reference/networking:106
 kubectl create clusterrolebinding kubeadm:node-autoapprove-certificate-rotation --clusterrole=view || true
 example reference/security:71
